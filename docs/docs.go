@@ -21,7 +21,7 @@ var Contents = []Section{
 		"quick-start", "concepts", "first-cluster", "glossary",
 	}},
 	{"Guides: using keys", "guides", []string{
-		"use-keys", "classes", "import-export", "files", "hot-wallet", "bulk", "programs", "rest", "console",
+		"use-keys", "classes", "import-export", "files", "hot-wallet", "wallet-rules", "bulk", "programs", "rest", "console",
 	}},
 	{"Guides: integrations", "guides", []string{
 		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",

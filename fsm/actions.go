@@ -278,6 +278,11 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 		Administrators, Officers | Level2, "", 0, 193, ReleaseWallet{}},
 	{"key.set-rescue", "open or close the rescue of a compromised or deactivated wallet",
 		Administrators, Restricts | Officers | Level3, "", 0, 195, SetRescue{}},
+	{"key.count-refusal", "count a refusal towards a wallet's stop", KeyUsers, Level3, "", 0, 196, CountRefusal{}},
+	{"key.set-address-list", "create, change or delete an address list for wallets",
+		Administrators, Restricts | Officers | Level3, "", 0, 197, ChangeAddressList{}},
+	{"key.stage-addresses", "stage a piece of a large change of an address list",
+		Administrators, Grows | Officers | Level3, "", 0, 198, StageAddresses{}},
 	{"key.backed-up", "record that wallets are in a backup", Members, Reported | Level2, "", 0, 194, RecordWalletBackup{}},
 	{"key.mount", "enable, tune or disable a mount of Vault's API", Administrators, Grows | Operators | Level2, "", 0, 170, SetMount{}},
 	{ActionCreateObject, "create or register a KMIP object", Administrators, NeedsMaster | Grows | Operators | Level2, "create", 0, 215,
@@ -459,7 +464,7 @@ var grantedAs = map[Action]Action{
 	OpEncryptPublic: OpEncrypt, "key.import-public": "key.import", "key.rotate-public": "key.rotate", "key.import-version": "key.rotate", ActionDeactivate: ActionRevoke, ActionCompromise: ActionRevoke,
 	"key.mount": "key.create",
 
-	OpSignTransfer: OpSign, OpSignRescue: OpSign,
+	OpSignTransfer: OpSign, OpSignRescue: OpSign, "key.count-refusal": OpSign, "key.stage-addresses": "key.set-address-list",
 }
 
 // Granted is the name by which grants know the action.

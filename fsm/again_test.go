@@ -220,6 +220,9 @@ func TestEveryCommandIsDecided(t *testing.T) {
 		if _, rules := c.(fsm.SetWalletRules); rules {
 			l.restored = newExchange(t, hotRules()).stage
 		}
+		if _, list := c.(fsm.ChangeAddressList); list {
+			l.restored = listing(t).stage
+		}
 		if _, token := c.(fsm.RevokeToken); token {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
@@ -241,6 +244,8 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
+
+	"key.set-address-list": denies(mallory),
 
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
 	"key.set-rules":     fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},

@@ -1,6 +1,9 @@
 package fsm
 
-import "math/big"
+import (
+	"math/big"
+	"slices"
+)
 
 // AllowanceChange says what a payment does to what a spender may take. The numbers are stored: append only.
 type AllowanceChange uint8
@@ -12,10 +15,10 @@ const (
 	AddsAllowance AllowanceChange = 2 // increaseAllowance, and permits, of which each can be used
 )
 
-// MaxAllowances of one wallet are open. They are listed in one reply.
+// MaxAllowances of one wallet are kept, and listed in one reply. Those that have lapsed give way to new ones.
 const MaxAllowances = 5000
 
-// Allowance is what a spender was last allowed to take of a token. The cluster does not learn how much of it was taken.
+// Allowance is what a spender was last allowed to take of a token. The cluster learns only what the wallet itself takes of it.
 type Allowance struct {
 	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ChainID uint64  `cbor:"2,keyasint,omitempty" level:"2"`
@@ -27,7 +30,15 @@ type Allowance struct {
 	At      Time    `cbor:"8,keyasint,omitempty" level:"2"`
 	// NextNonce is the lowest nonce with which a transaction is mined after all those that gave the allowance.
 	NextNonce uint64 `cbor:"9,keyasint,omitempty" level:"2"`
+
+	// Expires is the last deadline of the permits that gave it; zero if anything that gave it has none. An ERC-2612 permit that was
+	// submitted in time outlasts its deadline, so the record stays until its room is needed.
+	Expires Time `cbor:"10,keyasint,omitempty" level:"3"`
+	Swept   bool `cbor:"11,keyasint,omitempty" level:"3"` // the spender is an address of the wallet, and has drawn on it
 }
+
+// Expired reports whether its last deadline has passed.
+func (a *Allowance) Expired(now Time) bool { return !a.Expires.IsZero() && a.Expires.Before(now) }
 
 func (a *Allowance) id() string {
 	return inWallet(a.Wallet, formatUint(a.ChainID)+" "+a.Owner+" "+a.Token+" "+a.Spender)
@@ -51,6 +62,62 @@ func (c *SignTransfer) allowance(s *State, p Payment) (_ *Allowance, open bool) 
 	return a, false
 }
 
+// allowancesOverLimit is by how many the transfer would take the wallet above MaxAllowances.
+func (d *decision) allowancesOverLimit() int {
+	opened := 0
+	for _, p := range d.Transfer.Payments {
+		if p.Allowance == NoAllowance || p.revokes() {
+			continue
+		}
+		if _, open := d.allowance(d.state, p); !open {
+			opened++
+		}
+	}
+	return min(opened, int(d.state.windows.count(d.Name, allowanceCount))+opened-MaxAllowances)
+}
+
+// lapsedAllowances finds at most n that have expired or were swept, and that the transfer does not change.
+func (s *State) lapsedAllowances(c *SignTransfer, n int) (all []*Allowance) {
+	if n <= 0 {
+		return nil
+	}
+	for _, a := range s.Wallets().Allowances(c.Name) {
+		changes := func(p Payment) bool { return a.Owner == c.Transfer.From && a.Token == p.Token && a.Spender == p.To }
+		if len(all) < n && (a.Swept || a.Expired(s.now)) && !slices.ContainsFunc(c.Transfer.Payments, changes) {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// changeAllowances records what a transfer does to the wallet's allowances.
+func (c *SignTransfer) changeAllowances(s *State) {
+	for _, p := range c.Transfer.Payments {
+		if p.Allowance != NoAllowance {
+			c.allow(s, p)
+		} else if owner := c.Transfer.Owner(); owner != "" && s.FeatureLevel() >= WayOutLevel {
+			c.sweep(s, owner, p)
+		}
+	}
+}
+
+// sweep takes a payment off the allowance that one of the wallet's addresses has given to the sender.
+func (c *SignTransfer) sweep(s *State, owner string, p Payment) {
+	a := Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: owner, Token: p.Token, Spender: c.Transfer.From}
+	was, open := s.allowances.Get(a.id())
+	if !open {
+		return
+	}
+	left := new(big.Int).Sub(was.Amount.Int(), p.Amount.Int())
+	if left.Sign() <= 0 {
+		was.remove(s)
+		return
+	}
+	a = *was
+	a.Amount, a.Swept = UnitsOf(left), true
+	s.allowances.Set(a.id(), &a)
+}
+
 // allow records a payment's allowance. The chain orders transactions by their nonces, and not by when they were signed, so only a later
 // nonce lowers an allowance.
 func (c *SignTransfer) allow(s *State, p Payment) {
@@ -66,6 +133,9 @@ func (c *SignTransfer) allow(s *State, p Payment) {
 	}
 	if next.ID, next.At = c.ID, s.now; c.Nonce != nil {
 		next.NextNonce = max(was.NextNonce, *c.Nonce, *c.Nonce+1) // the last nonce has no successor
+	}
+	if next.Swept, next.Expires = false, max(was.Expires, c.Expires); c.Expires.IsZero() || open && was.Expires.IsZero() {
+		next.Expires = 0
 	}
 	if open {
 		was.remove(s)

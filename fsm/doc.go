@@ -27,7 +27,8 @@
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends,
-//	                       walletwayout, walletvet, walletrescue, allowances, amount
+//	                       walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop, allowances,
+//	                       amount, addresslists, addresslistcommands
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, words

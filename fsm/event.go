@@ -24,7 +24,7 @@ const maxRestriction = 48 << 10
 func SubjectKinds() []string {
 	return []string{
 		"key", "node", "class", "certificate", "token", "authority", "ceremony", "custodian", "grant", "group", "request", "identity", "issued",
-		"wallet",
+		"wallet", "address-list",
 	}
 }
 

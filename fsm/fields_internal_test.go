@@ -120,7 +120,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
 		Kept Approvals Moved ErasedAt HeldForgotten Floor Lease
 		objects misuses decoys
-		Migration mounts wallets spends withdrawals allowances windows`
+		Migration mounts wallets spends withdrawals allowances windows addressLists listed`
 	for _, of := range []reflect.Type{reflect.TypeFor[State](), reflect.TypeFor[Cluster]()} {
 		for f := range of.Fields() {
 			if !slices.Contains(strings.Fields(compared+" "+others), f.Name) {

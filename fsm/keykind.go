@@ -180,7 +180,7 @@ var keyKinds = [...]KeyKind{
 	{
 		Name: "wallet", Noun: "a wallet", Marks: Marks{Wallet: true},
 		Uses:       []Action{OpSignTransfer, OpSignRescue, OpVerify},
-		Commands:   []Action{"key.set-rules", "key.release-wallet", "key.set-rescue"},
+		Commands:   []Action{"key.set-rules", "key.release-wallet", "key.set-rescue", "key.count-refusal"},
 		Protocols:  ProtocolVault | ProtocolAWS,
 		NotRotated: "it is a wallet, and never rotates",
 		Described:  true, CreatedBy: "it is a wallet, and needs rules: run conclave wallet create first",

@@ -38,19 +38,12 @@ type signing struct {
 	// Approval is what its approvers have signed; nil if it needed none.
 	Approval *approvedTerms `cbor:"7,keyasint,omitempty"`
 	Rescue   *rescueCharge  `cbor:"8,keyasint,omitempty" level:"3"`
+	By       Actor          `cbor:"9,keyasint,omitempty" level:"3"` // who had the first one signed
 }
 
 type approvedTerms struct {
 	FeeCeiling Units `cbor:"1,keyasint,omitempty"`
 	Wallet     bool  `cbor:"2,keyasint,omitempty"` // by the wallet's approvers, and not only by those of its class
-}
-
-// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
-type withdrawal struct {
-	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
-	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
-	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // its Index
-	Until  Time    `cbor:"4,keyasint,omitempty" level:"2"`
 }
 
 // windowIndex is what the state derives from spends, withdrawals and allowances, so that a decision does not depend on how many there are.
@@ -138,13 +131,21 @@ func (w *Wallet) total(chain uint64, l *Limit) string {
 // charges is what one transaction adds to each total.
 func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 	all := map[string]*big.Int{w.total(chain.ChainID, nil): g.Fee.Int()}
+	charge := func(id string, n *big.Int) {
+		if before := all[id]; before != nil {
+			n.Add(n, before)
+		}
+		all[id] = n
+	}
 	for _, p := range g.Payments {
-		if l := chain.limitOf(p); l != nil {
-			id, n := w.total(chain.ChainID, l), p.Amount.Int()
-			if before := all[id]; before != nil {
-				n.Add(n, before)
-			}
-			all[id] = n
+		l := chain.limitOf(p)
+		if l == nil {
+			continue
+		}
+		id := w.total(chain.ChainID, l)
+		charge(id, p.Amount.Int())
+		for _, part := range l.parts(&g, p) {
+			charge(id+part.suffix, p.Amount.Int())
 		}
 	}
 	return all
@@ -273,22 +274,32 @@ func (s *State) recount(was, next *Wallet) {
 			totals[id] = n
 		}
 	}
-	for _, c := range was.Rules.Chains {
-		s.windows.totals.Delete(was.total(c.ChainID, nil))
-		for _, l := range c.Limits {
-			s.windows.totals.Delete(was.total(c.ChainID, &l))
-		}
-	}
+	s.windows.forgetAmounts(next.Key)
 	for id, n := range totals {
 		s.windows.add(id, n)
 	}
 	s.slide()
 }
 
+// forgetAmounts removes a wallet's running totals. Unlike those of its counters, their ids begin with a digit.
+func (w windowIndex) forgetAmounts(wallet KeyName) {
+	var ids []string
+	w.totals.Ascend(inWallet(wallet, "0"), func(id string, _ *big.Int) bool {
+		if id >= inWallet(wallet, ":") {
+			return false
+		}
+		ids = append(ids, id)
+		return true
+	})
+	for _, id := range ids {
+		w.totals.Delete(id)
+	}
+}
+
 // sameGroups reports whether every payment counts against the same total under both rules.
 func (f Family) sameGroups(a, b ChainRules) bool {
 	return a.ChainID == b.ChainID && slices.Equal(f.view(&a).assets(), f.view(&b).assets()) &&
-		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) })
+		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) && a.sameParts(&b) })
 }
 
 // under returns the spend as it counts under a chain's new rules. A payment whose destination they drop goes on counting against the
@@ -337,70 +348,4 @@ func (s *restoration) restoreSpend(p *spend) error {
 	p.link(s.state, w)
 	p.count(s.state, w, 1)
 	return nil
-}
-
-func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
-
-// endID differs from that of any spend, whose id has one blank.
-func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
-
-func (u *withdrawal) put(s *State) {
-	if before, had := s.withdrawals.Get(u.id()); had {
-		u.Until = max(u.Until, before.Until)
-		before.remove(s)
-	}
-	s.withdrawals.Set(u.id(), u)
-	u.link(s)
-}
-
-func (u *withdrawal) link(s *State) {
-	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
-	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(1))
-}
-
-func (u *withdrawal) remove(s *State) {
-	s.withdrawals.Delete(u.id())
-	s.windows.ends.Delete(u.endID())
-	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(-1))
-}
-
-func (u *withdrawal) expire(s *State) { u.remove(s) }
-
-func (s *restoration) restoreWithdrawal(u *withdrawal) error {
-	u.link(s.state)
-	return nil
-}
-
-// LimitUse is how much of a limit is spent inside the window.
-type LimitUse struct {
-	ChainID uint64
-	Asset   string
-	To      []string // nil for the limit on fees
-	Spent   Decimal
-	// PerPeriod and Remaining are empty if the limit has no cap, and WithoutApproval if it never needs approvers.
-	PerPeriod, Remaining, WithoutApproval Decimal
-}
-
-// use describes a limit with so much spent; that on fees if l is nil.
-func (c chainView) use(l *Limit, spent *big.Int) LimitUse {
-	if l == nil {
-		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
-	}
-	a, _ := c.assetNamed(l.Asset)
-	return LimitUse{
-		ChainID: c.ChainID, Asset: l.Asset, To: l.To, Spent: decimalOf(spent, a.Decimals), PerPeriod: l.PerPeriod,
-		Remaining: l.PerPeriod.left(spent, a.Decimals), WithoutApproval: l.ApprovalAfter.left(spent, a.Decimals),
-	}
-}
-
-// Uses lists a wallet's limits in the order of its rules, with those on fees, at the state's time.
-func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
-	for i := range w.Rules.Chains {
-		c := w.Account.Chain.view(&w.Rules.Chains[i])
-		for j := range c.Limits {
-			all = append(all, c.use(&c.Limits[j], ws.state.windows.total(w.total(c.ChainID, &c.Limits[j]))))
-		}
-		all = append(all, c.use(nil, ws.state.windows.total(w.total(c.ChainID, nil))))
-	}
-	return all
 }

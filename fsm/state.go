@@ -71,6 +71,9 @@ type State struct {
 	allowances  sorted[string, *Allowance]
 	windows     windowIndex // derived: of those three
 
+	addressLists sorted[string, *AddressList]
+	listed       sorted[string, *listed]
+
 	mounts sorted[string, *Mount]
 
 	misuses sorted[string, *Misuse]
@@ -121,6 +124,8 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(55, func(s *State) *sorted[string, *spend] { return &s.spends }, (*spend).id, (*restoration).restoreSpend),
 		table(56, func(s *State) *sorted[string, *withdrawal] { return &s.withdrawals }, (*withdrawal).id, (*restoration).restoreWithdrawal),
 		table(57, func(s *State) *sorted[string, *Allowance] { return &s.allowances }, (*Allowance).id, (*restoration).restoreAllowance),
+		table(58, func(s *State) *sorted[string, *AddressList] { return &s.addressLists }, func(l *AddressList) string { return l.Name }, nil),
+		table(59, func(s *State) *sorted[string, *listed] { return &s.listed }, func(l *listed) string { return l.ID }, nil),
 		table(32, func(s *State) *sorted[string, *Taint] { return &s.lostTaints }, func(t *Taint) string { return string(t.Hash) }, nil),
 		table(45, func(s *State) *sorted[string, *Mount] { return &s.mounts }, func(m *Mount) string { return m.Folder }, nil),
 		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).Slot, nil),

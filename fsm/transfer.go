@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -20,9 +19,10 @@ const (
 	KindSafe         TransferKind = "safe" // a Safe transaction, as an EIP-712 message or in execTransaction
 	KindTypedData    TransferKind = "typed-data"
 	KindMessage      TransferKind = "message"
+	KindBatch        TransferKind = "batch" // a contract in ChainRules.Batches makes the payments
 )
 
-var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, KindSafe, KindTypedData, KindMessage}
+var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, KindSafe, KindTypedData, KindMessage, KindBatch}
 
 // Limits of one transfer.
 const (
@@ -56,6 +56,22 @@ type Payment struct {
 	Amount    Units           `cbor:"3,keyasint,omitempty"`
 	Own       bool            `cbor:"4,keyasint,omitempty"` // the node has derived To from the wallet's key
 	Allowance AllowanceChange `cbor:"5,keyasint,omitempty"`
+
+	Withdrawal string `cbor:"6,keyasint,omitempty" level:"3"` // its own id, in place of the transfer's
+}
+
+// TakenFrom begins the only detail of a transfer that pays from another address's tokens. That address follows.
+const TakenFrom = "the tokens are taken from "
+
+// Owner is the address whose allowance the transfer draws on; empty if the sender pays.
+func (t *Transfer) Owner() string {
+	if t.Kind != KindTransfer || len(t.Details) != 1 {
+		return ""
+	}
+	if owner, named := strings.CutPrefix(t.Details[0], TakenFrom); named && isAddress(owner) {
+		return owner
+	}
+	return ""
 }
 
 func (p Payment) destination() string {
@@ -82,16 +98,17 @@ func (t *Transfer) check(payable func(string) bool) error {
 	case len(strings.Join(t.Details, " ")) > maxDetails:
 		return invalid("the decoded message has more than %d bytes of text, which is the limit", maxDetails)
 	case malformed(t.Withdrawal, isWord(t.Withdrawal, maxShort)):
-		return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
+		return errWithdrawalID()
 	case !slices.Contains(transferKinds, t.Kind), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
 		malformed(t.Method, isWord(t.Method, maxShort)), len(t.Inner) > MaxPayments,
 		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid(payable) }):
 		return invalid("the decoded transfer is malformed")
 	}
-	return validText("the withdrawal id", t.Withdrawal, maxShort)
+	return t.checkWithdrawals()
 }
 
-func (t *Transfer) hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(t))) }
+// Hash is equal for the transactions that differ only in their nonces, inputs and fees.
+func (t *Transfer) Hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(t))) }
 
 // Terms are what the cluster adds to a transfer for its approvers.
 type Terms struct {
@@ -169,37 +186,10 @@ func (c chainView) describe(p Payment) string {
 	if p.Allowance != NoAllowance {
 		text += ", as an allowance"
 	}
+	if p.Withdrawal != "" {
+		text += ", for withdrawal " + p.Withdrawal
+	}
 	return text
-}
-
-// Confirmation is a second service's signature over Transfer.ConfirmationText.
-type Confirmation struct {
-	IssuedAt  int64  `cbor:"1,keyasint,omitempty"` // Unix seconds
-	Signature []byte `cbor:"2,keyasint,omitempty"` // as in warrant.Signature
-}
-
-// ConfirmationLife is how long after it was issued a confirmation is accepted: as long as approvers may take.
-const ConfirmationLife = RequestLife
-
-// ConfirmationText is what a second service signs. It is lines of text, so that a ledger in any language can build it from its own
-// records. No field has a blank or a line break, so no two transfers have the same text.
-func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int64) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "conclave/v1/withdrawal\ncluster %s\nwallet %s\nid %s\nissued %d\n", cluster, wallet, t.Withdrawal, issuedAt)
-	if t.From != "" {
-		fmt.Fprintf(&b, "chain %d\nfrom %s\n", t.ChainID, t.From)
-	}
-	for _, p := range t.Payments {
-		verb := "pay"
-		if p.Allowance != NoAllowance {
-			verb = "allow"
-		}
-		fmt.Fprintf(&b, "%s %s %s %s\n", verb, p.To, cmp.Or(p.Amount, "0"), cmp.Or(p.Token, "native"))
-	}
-	if t.Contract != "" {
-		fmt.Fprintf(&b, "%s %s %x\n", t.Kind, t.Contract, sha256.Sum256(t.Data))
-	}
-	return b.String()
 }
 
 func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -50,7 +50,14 @@ type Wallet struct {
 
 	Rescue *OpenRescue `cbor:"20,keyasint,omitempty" level:"3"` // it stays when its time is over: see RescueAt
 	Widest uint32      `cbor:"21,keyasint,omitempty" level:"3"` // the widest range of addresses that its rules have lowered
+
+	Narrowed uint64           `cbor:"22,keyasint,omitempty" level:"3"` // index at which one of its address lists was last tightened
+	Refused  []refusedRequest `cbor:"23,keyasint,omitempty" level:"3"` // see CountRefusal
+	Stopped  bool             `cbor:"24,keyasint,omitempty" level:"3"` // by refusals, until ReleaseWallet
 }
+
+// Decided is the index of the last entry after which the wallet may refuse what it allowed before.
+func (w *Wallet) Decided() uint64 { return max(w.Revision, w.Narrowed) }
 
 func (w *Wallet) id() KeyName { return w.Key }
 
@@ -169,7 +176,8 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 	case x.state.wallets.Len() >= MaxWallets:
 		return refuse(CodeLimit, "there are %d wallets, which is the limit: an HD wallet has many addresses", MaxWallets)
 	}
-	if err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.check(a, x.state.destinations())); err != nil {
+	err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.check(a, x.state.destinations()))
+	if err = cmp.Or(err, x.state.AddressLists().fit(&n.Rules, a)); err != nil {
 		return err
 	}
 	if from.elsewhere() && x.state.hasPrivateKey(c.Material.PublicKey) {

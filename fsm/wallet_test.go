@@ -117,7 +117,7 @@ func (x *exchange) try(c fsm.SignTransfer) (fsm.Result, []fsm.Event) {
 	if k := s.KeyRecord(c.Name); k != nil {
 		op = k.SignsBy()
 	}
-	told := s.Wallets().Assess(&c, op)
+	told := s.Wallets().Assess(&c, op, x.app.id)
 	r, events := x.applyEntry(fsm.Entry{Command: c.Command(op), Actor: x.app.id, Credential: x.app.shown})
 	if r.Code != told.Result.Code && told.Approval == "" {
 		x.t.Errorf("assessed as %s, and applied as %s: %s", told.Result.Code, r.Code, r.Message)

@@ -23,7 +23,7 @@ const (
 // The model's rules, in whole coins, and the number of its nonces or inputs.
 const (
 	anyLimit, anyUnapproved, ownLimit, feeLimit, feeEach = 30, 10, 12, 8, 2
-	slots                                                = 8
+	slots, destinationLimit                              = 8, 17
 )
 
 // move is a transaction as the model sees it.
@@ -50,6 +50,7 @@ type adversary struct {
 	shape    fsm.Shape
 	ops      caller
 	vets     bool // its node does, see Wallets.Vet
+	parts    bool // the rules have a limit for each destination, and stop the wallet
 	window   []held
 	requests map[move]string
 	broken   map[string]string // by invariant
@@ -70,6 +71,10 @@ func newAdversary(t *testing.T, random *rand.Rand, f fsm.Family, level uint32) *
 			{Asset: coin, To: []string{fsm.ToOwn}, PerPeriod: number(ownLimit)},
 		},
 	}}
+	if l := &rules.Chains[0].Limits[0]; level >= 3 && random.IntN(2) == 0 {
+		l.ApprovalAfter, l.WithoutApproval, l.PerDestination, a.parts = "", number(anyUnapproved), number(destinationLimit), true
+		rules.StopAfterRefusals = 3
+	}
 	if a.shape.Tokens {
 		rules.Chains[0].Tokens = hotRules().Chains[0].Tokens
 	}
@@ -142,6 +147,7 @@ func (a *adversary) checkLimits() {
 	}{
 		"to any address":    {anyLimit, outside, false},
 		"without approvers": {anyUnapproved, func(h held) bool { return outside(h) && !h.approved }, false},
+		"to one address":    {destinationLimit, func(h held) bool { return a.parts && h.to == shop }, false},
 		"to own addresses":  {ownLimit, func(h held) bool { return h.to == hot }, false},
 		"in fees":           {feeLimit, func(h held) bool { return !h.approved || h.to != "" }, true},
 	} {
@@ -277,6 +283,9 @@ func (a *adversary) escape() {
 	}
 	if a.vets { // a node cannot make room among the requests of one identity
 		by = a.ops
+	}
+	for i := 0; a.parts && i < 3; i++ { // the client stops the wallet
+		a.must(fsm.CountRefusal{Name: "model", Hash: [32]byte{byte(i)}})
 	}
 	target := a.earlier()
 	if len(a.window) > 0 {

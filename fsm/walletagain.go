@@ -10,7 +10,7 @@ import (
 
 // SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
 func (e Event) SignedByWallet() bool {
-	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
+	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject("")) && e.To != coinsEvent
 }
 
 // SignedAt is when that was: before the event's time, if a restore has counted the signature again.
@@ -94,16 +94,19 @@ func newRecount(s *State, name KeyName) *recount {
 func (r *recount) add(x *execution, t SignedTransaction) {
 	s, w := x.state, x.state.Wallets().Of(r.Wallet)
 	c, chain := r.command(w, t), w.chain(t.ChainID)
-	hash := c.Transfer.hash()
+	hash := c.Transfer.Hash()
 	before := s.Wallets().replaced(&c, hash)
 	if p, has := s.spends.Get(r.spendOf[t.Replaces]); has && t.Replaces != "" {
 		before, c.Consumes = p, p.Consumes
 	}
-	if len(c.Consumes) == 0 { // the log does not name inputs, so no later transaction can replace this one
+	if len(c.Consumes) == 0 { // the event does not name its inputs, so no later transaction can replace this one
 		c.Consumes = []string{"lost/" + formatUint(x.index)}
 	}
 	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
-	g := signing{Transfer: hash, Payments: c.Transfer.Payments, Fee: c.Fee, ID: t.ID, At: x.first}
+	g := signing{Transfer: hash, Payments: chain.counted(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
+	if s.FeatureLevel() >= WayOutLevel {
+		g.By = cmp.Or(cmp.Or(before.signing(hash), &g).By, x.entry.Actor)
+	}
 	next := before.with(g, c.Consumes)
 	if len(before.Signings) == 0 {
 		next.Index = x.index
@@ -112,14 +115,12 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	}
 	next.put(s, w)
 	r.spendOf[t.ID] = next.id()
-	if t.Withdrawal != "" {
-		(&withdrawal{Wallet: w.Key, ID: t.Withdrawal, Spend: next.Index, Until: x.first.Add(w.Rules.Period)}).put(s)
+	c.bindWithdrawals(s, w, next, x.first, nil)
+	if before.signing(hash) == nil {
+		c.changeAllowances(s)
 	}
 	r.Signatures++
 	for _, p := range g.Payments {
-		if p.Allowance != NoAllowance && before.signing(hash) == nil {
-			c.allow(s, p)
-		}
 		if p.Amount != "" && chain.limitOf(p) == nil && x.deed.Action == OpSignTransfer {
 			r.Unlisted++
 		}
@@ -135,13 +136,22 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 	if nonce, err := strconv.ParseUint(t.Nonce, 10, 64); err == nil && chain.family.exclusion == byNonce {
 		c.Nonce, c.Consumes = &nonce, []string{ConsumedNonce(t.ChainID, t.From, nonce)}
 	}
+	if t.Kind == KindConsolidation {
+		c.Transfer.Kind = KindCancellation
+	}
+	if t.Owner != "" {
+		c.Transfer.Details = []string{TakenFrom + t.Owner}
+	}
+	for _, in := range t.Inputs {
+		c.Consumes = append(c.Consumes, in.Name)
+	}
 	for _, paid := range t.Payments {
 		a, listed := chain.assetNamed(paid.Asset)
 		if !listed {
 			a.Contract = paid.Asset
 		}
 		p := Payment{Token: a.Contract, To: paid.To, Amount: UnitsOf(Decimal(paid.Amount).units(a.Decimals)), Own: paid.Own}
-		if paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
+		if p.Withdrawal = paid.Withdrawal; paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
 			p.Allowance = AddsAllowance
 		}
 		c.Transfer.Payments = append(c.Transfer.Payments, p)

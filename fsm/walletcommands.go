@@ -1,6 +1,9 @@
 package fsm
 
-import "cmp"
+import (
+	"cmp"
+	"fmt"
+)
 
 // SetWalletRules replaces a wallet's rules. What it has spent goes on counting.
 type SetWalletRules struct {
@@ -11,8 +14,21 @@ type SetWalletRules struct {
 
 func (c SetWalletRules) key() KeyName { return c.Name }
 
-// basis: approvers have compared the new rules with these. An approval must not undo a later tightening.
-func (c SetWalletRules) basis(s *State) any { return s.Wallets().Of(c.Name).Revision }
+// basis: approvers have compared the new rules with these. An approval must not undo a later tightening, nor cover addresses
+// that were put on a new list afterwards.
+func (c SetWalletRules) basis(s *State) any {
+	w := s.Wallets().Of(c.Name)
+	all := []uint64{w.Revision}
+	for _, l := range s.AddressLists().unguarded(&c.Rules, &w.Rules) {
+		if !l.Kind.Deny {
+			all = append(all, l.Created, l.Changed)
+		}
+	}
+	if len(all) == 1 {
+		return w.Revision
+	}
+	return all
+}
 
 func (c SetWalletRules) apply(x *execution) error {
 	ws := x.state.Wallets()
@@ -20,7 +36,8 @@ func (c SetWalletRules) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinations()), ValidReason(c.Reason)); err != nil {
+	lists := x.state.AddressLists()
+	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinations()), ValidReason(c.Reason), lists.fit(&c.Rules, was.Account)); err != nil {
 		return err
 	}
 	if c.Rules.Approvers != was.Rules.Approvers {
@@ -32,6 +49,9 @@ func (c SetWalletRules) apply(x *execution) error {
 	change := "tighter"
 	if why := c.Rules.Loosens(&was.Rules, was.Account.Chain); why != "" {
 		change = "approved"
+		for _, l := range lists.unguarded(&c.Rules, &was.Rules) {
+			why += fmt.Sprintf("; the list %s has %d addresses", l.Name, l.Count)
+		}
 		if err := cmp.Or(x.need(why, ws.approval(was.Rules.Approvers)), x.demand(key.Class, x.deed.Action)); err != nil {
 			return err
 		}
@@ -72,6 +92,7 @@ func (c SetWalletRules) replay(r *restore) Taken {
 }
 
 // ReleaseWallet ends the hold of a wallet after a new epoch began. Its approvers accept that what it signed last may not be counted.
+// It also ends a stop after refusals.
 type ReleaseWallet struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Reason string  `cbor:"2,keyasint,omitempty"`
@@ -85,11 +106,13 @@ func (c ReleaseWallet) apply(x *execution) error {
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	if !ws.Held(was) {
+	from, why := "stopped", "the wallet has stopped because its rules refused too many transactions: find out who asked for them"
+	if ws.Held(was) {
+		from, why = "held", "what the wallet signed before the restore or recovery may be missing from its limits and its history: "+
+			"compare them with the chain"
+	} else if !was.Stopped {
 		return refuse(CodeConflict, "wallet %s is not held", c.Name)
 	}
-	const why = "what the wallet signed before the restore or recovery may be missing from its limits and its history: " +
-		"compare them with the chain"
 	if err := x.need(why, ws.approval(was.Rules.Approvers)); err != nil {
 		return err
 	}
@@ -99,11 +122,13 @@ func (c ReleaseWallet) apply(x *execution) error {
 	}
 	x.state.setKey(k)
 	next := *was
-	next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
-	next.Rescue = nil // what it has spent of its budgets may be lost
+	if next.Stopped = false; ws.Held(was) {
+		next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
+		next.Rescue = nil // what it has spent of its budgets may be lost
+	}
 	x.state.wallets.Set(c.Name, &next)
 	x.result.KeyID = k.ID
-	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "held", To: "released", Reason: c.Reason})
+	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), From: from, To: "released", Reason: c.Reason})
 	return nil
 }
 

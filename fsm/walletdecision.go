@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
-	"time"
-
-	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
 // decision is the way of one transaction through a wallet's rules. Making it changes nothing.
@@ -24,12 +21,16 @@ type decision struct {
 	fee      *big.Int // with the estimate of data fees
 	terms    Terms
 	payments []Payment // that count
+	consumes []string  // as far as its spend keeps that: see byWithdrawal
 	before   *spend    // that it joins
 	known    *signing  // of the same transfer in that spend; nil if it is not a fee bump or a repeat
 	signing  signing
 	rescue   *OpenRescue // as it is afterwards, if it allows the transaction
 	waived   bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
 	crowded  bool        // its spend has no room for another transfer
+
+	accepted   map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
+	confusable bool            // below WayOutLevel: its confirmation may be that of a payment from the wallet's own tokens
 
 	approval string // why the wallet's approvers must agree; empty: they need not
 	limits   []LimitUse
@@ -78,8 +79,8 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if op == OpSignRescue {
 		return d, cmp.Or(d.byRescue(), d.byWithdrawal())
 	}
-	for _, step := range []func(*decision) error{(*decision).byKind, (*decision).byLimits, (*decision).byWithdrawal, (*decision).byRoom} {
-		if err := step(&d); err != nil {
+	for _, step := range []func() error{d.byStop, d.byKind, d.byDenyLists, d.byChange, d.byLimits, d.byWithdrawal, d.byRoom} {
+		if err := step(); err != nil {
 			return d, err
 		}
 	}
@@ -90,11 +91,11 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 func (d *decision) prepare() {
 	t := &d.Transfer
 	d.chain = d.wallet.chain(t.ChainID)
-	coin, hash := d.chain.coin(), t.hash()
+	coin, hash := d.chain.coin(), t.Hash()
 	d.fee = d.chain.Fees.DataPerByte.units(coin.Decimals)
 	d.fee.Mul(d.fee, big.NewInt(int64(d.Size))).Add(d.fee, d.Fee.Int())
 
-	d.before, d.payments = d.state.Wallets().replaced(d.SignTransfer, hash), t.Payments
+	d.before, d.payments, d.consumes = d.state.Wallets().replaced(d.SignTransfer, hash), d.chain.counted(t), d.Consumes
 	d.known = d.before.signing(hash)
 
 	d.terms = Terms{Family: d.chain.family.inTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
@@ -114,10 +115,14 @@ func (d *decision) prepare() {
 		d.payments, d.waived = nil, len(t.Payments) > 0
 	}
 	d.signing = signing{Transfer: hash, Payments: d.payments, Fee: UnitsOf(d.fee), ID: d.ID, At: d.state.now, Rules: d.wallet.Revision}
+	if d.level >= WayOutLevel {
+		d.signing.By = d.by
+	}
 	if d.known != nil {
 		if a := d.known.Approval; a != nil && d.fee.Cmp(a.FeeCeiling.Int()) <= 0 {
 			d.signing.Approval = a
 		}
+		d.signing.By = cmp.Or(d.known.By, d.signing.By) // another client's fee bump does not free the limit of the first
 	}
 }
 
@@ -138,7 +143,7 @@ func (d *decision) forbid(format string, args ...any) error {
 
 // needsApprovers notes the first reason for which they must agree, unless they have done so for this transfer in this spend.
 func (d *decision) needsApprovers(why string) {
-	if a := d.signing.Approval; a == nil || !a.Wallet {
+	if !d.signing.approved() {
 		d.approval = cmp.Or(d.approval, why)
 	}
 }
@@ -193,6 +198,10 @@ func (d *decision) byKind() error {
 		if rule.Approval {
 			d.needsApprovers("the rule for " + t.Method + " demands approval")
 		}
+	case KindBatch:
+		if !slices.Contains(d.chain.Batches, t.Contract) {
+			return d.forbid("batches does not list %s on %s", t.Contract, where)
+		}
 	case KindSafe:
 		if !slices.Contains(d.chain.Safes, t.Contract) {
 			return d.forbid("safes does not list %s on %s", t.Contract, where)
@@ -202,130 +211,7 @@ func (d *decision) byKind() error {
 	return nil
 }
 
-// byLimits checks the payments and the fee. It finds what the rules never allow before what is used up for now.
-func (d *decision) byLimits() error {
-	if d.Transfer.Kind == KindMessage {
-		return nil
-	}
-	touched, err := d.touchedLimits()
-	if err != nil {
-		return err
-	}
-	own, before, after := d.signing.charges(d.wallet, d.chain), d.before.charges(d.wallet), d.after().charges(d.wallet)
-	var exhausted error
-	check := func(l *Limit, id, what string) *big.Int {
-		a, _ := d.chain.assetNamed(l.Asset)
-		spent := d.state.windows.total(id)
-		total := new(big.Int).Add(spent, after[id])
-		if counted := before[id]; counted != nil {
-			total.Sub(total, counted)
-		}
-		if above := l.PerTransaction.exceededBy(own[id], a.Decimals); above && d.outbids() {
-			d.needsApprovers("this outbids what the wallet has signed, and exceeds the limit on one transaction's fee")
-		} else if above {
-			err = cmp.Or(err, d.forbid("%s %s is more than the limit of %s per transaction", a.format(own[id]), what, l.PerTransaction))
-		}
-		if l.PerPeriod.exceededBy(total, a.Decimals) {
-			refusal := refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
-				d.Name, a.format(own[id]), what, decimalOf(spent, a.Decimals), l.PerPeriod, d.wallet.Rules.Period)
-			exhausted = cmp.Or(exhausted, d.unlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
-		}
-		if !d.bumpsUnapproved() && l.ApprovalAfter.exceededBy(total, a.Decimals) {
-			d.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", what, l.ApprovalAfter, l.Asset, d.wallet.Rules.Period))
-		}
-		return total
-	}
-	for _, l := range touched {
-		d.limits = append(d.limits, d.chain.use(l, check(l, d.wallet.total(d.chain.ChainID, l), "to "+l.group())))
-		err = cmp.Or(err, d.confirmed(l))
-	}
-	if fees := d.chain.Fees; d.Size > 0 {
-		l := &Limit{Asset: d.chain.coin().Symbol, PerTransaction: fees.PerTransaction, PerPeriod: fees.PerPeriod}
-		d.limits = append(d.limits, d.chain.use(nil, check(l, d.wallet.total(d.chain.ChainID, nil), "in fees")))
-	}
-	return cmp.Or(err, exhausted)
-}
-
-// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs
-// none either, whatever was spent since.
-func (d *decision) bumpsUnapproved() bool {
-	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
-	return counted && d.known.Rules == d.wallet.Revision && (d.known.Approval == nil || !d.known.Approval.Wallet)
-}
-
-// touchedLimits lists the limits that the payments count against.
-func (d *decision) touchedLimits() (all []*Limit, _ error) {
-	for _, p := range d.payments {
-		a, listed := d.chain.asset(p.Token)
-		l := d.chain.limitOf(p)
-		_, open := d.allowance(d.state, p)
-		switch {
-		case p.revokes() && (listed || open): // of another contract, the same bytes may approve the NFT with the number 0
-		case !listed:
-			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
-		case l == nil && p.Own:
-			return nil, d.forbid("no limit allows %s to the wallet's own addresses (to: %s)", a.Symbol, ToOwn)
-		case l == nil:
-			return nil, d.forbid("no limit allows %s to %s", a.Symbol, p.To)
-		case !slices.Contains(all, l):
-			all = append(all, l)
-		}
-	}
-	return all, nil
-}
-
-// group names a limit's destinations in a sentence.
-func (l *Limit) group() string {
-	switch {
-	case l.To[0] == ToAny:
-		return "any address"
-	case l.To[0] == ToOwn:
-		return "its own addresses"
-	case len(l.To) > 1:
-		return fmt.Sprintf("%s and %d more", l.To[0], len(l.To)-1)
-	}
-	return l.To[0]
-}
-
-func (d *decision) after() *spend { return d.before.with(d.signing, d.Consumes) }
-
-// confirmed checks the second service's signature, if a limit demands one.
-func (d *decision) confirmed(l *Limit) error {
-	if len(l.ConfirmedBy) == 0 {
-		return nil
-	}
-	c := d.Confirmation
-	if d.Transfer.Withdrawal == "" || len(c.Signature) == 0 {
-		return d.forbid("%s to %s needs a withdrawal id, and the signature of the service in confirmed_by", l.Asset, l.group())
-	}
-	text := d.Transfer.ConfirmationText(d.state.cluster.ID, d.Name, c.IssuedAt)
-	switch issued := c.issued(); {
-	case !(warrant.Signature{Key: l.ConfirmedBy, Value: c.Signature}).Verifies([]byte(text)):
-		return d.forbid("the confirmation is not a signature by the service in confirmed_by over this transfer; " +
-			"conclave wallet check shows the text")
-	case issued.After(d.state.now.Add(clockGrace)):
-		return d.forbid("the confirmation is dated %s, and the cluster's time is %s", stamp(issued), stamp(d.state.now))
-	case d.known != nil: // it is bound to this spend already
-	case !issued.Add(ConfirmationLife).After(d.state.now):
-		return d.forbid("the confirmation was issued at %s, and has expired", stamp(issued))
-	case !issued.Add(time.Second).After(d.wallet.ReleasedAt):
-		return d.forbid("the confirmation was issued before the wallet was released, so it may have been used in the entries that were lost")
-	}
-	return nil
-}
-
-func (c Confirmation) issued() Time { return Time(c.IssuedAt * 1000) }
-
-// byWithdrawal refuses a withdrawal id that belongs to transactions which this one does not replace.
-func (d *decision) byWithdrawal() error {
-	if used, has := d.state.withdrawals.Get(inWallet(d.Name, d.Transfer.Withdrawal)); has && used.Spend != d.before.Index {
-		if d.chain.family.exclusion == byBytes {
-			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both", used.ID)
-		}
-		return d.forbid("withdrawal %s was signed already, with another nonce or other inputs", used.ID)
-	}
-	return nil
-}
+func (d *decision) after() *spend { return d.before.with(d.signing, d.consumes) }
 
 // byRoom bounds what the state keeps. It never stands in the way of a fee bump.
 func (d *decision) byRoom() error {
@@ -333,21 +219,13 @@ func (d *decision) byRoom() error {
 	if d.level >= WayOutLevel { // ids can outlast their spends, and one wallet must not fill the table of all
 		own = max(own, d.state.windows.count(d.Name, withdrawalCount))
 	}
-	grows := len(d.before.Signings) == 0 || d.known == nil && d.Transfer.Withdrawal != ""
+	grows := len(d.before.Signings) == 0 || d.known == nil && len(d.Transfer.withdrawals()) > 0
 	if grows && (own >= MaxSpends || all >= MaxAllSpends) {
 		const format = "wallet %s has %d transactions inside its period, and all wallets have %d; the limits are %d and %d"
 		return d.unlessWayOut("the number of transactions in one period", refuse(CodeLimit, format, d.Name, own, all, MaxSpends, MaxAllSpends))
 	}
-	allowances := d.state.windows.count(d.Name, allowanceCount)
-	for _, p := range d.payments {
-		if p.Allowance == NoAllowance || p.revokes() {
-			continue
-		}
-		if _, open := d.allowance(d.state, p); !open {
-			if allowances++; allowances > MaxAllowances {
-				return refuse(CodeLimit, "wallet %s has %d open allowances, which is the limit: set some to zero", d.Name, MaxAllowances)
-			}
-		}
+	if over := d.allowancesOverLimit(); over > 0 && len(d.state.lapsedAllowances(d.SignTransfer, over)) < over {
+		return refuse(CodeLimit, "wallet %s has %d open allowances, which is the limit: set some to zero", d.Name, MaxAllowances)
 	}
 	return d.bySignings()
 }
@@ -383,11 +261,8 @@ type Assessment struct {
 	decision   decision
 }
 
-// Assess decides about a transaction as SignTransfer or SignRescue would at the state's time, and changes nothing. It does so for an
-// identity that no open rescue names: see Vet.
-func (ws Wallets) Assess(c *SignTransfer, op Action) Assessment { return ws.assess(c, op, "") }
-
-func (ws Wallets) assess(c *SignTransfer, op Action, by Actor) Assessment {
+// Assess decides about an identity's transaction as SignTransfer or SignRescue would at the state's time, and changes nothing.
+func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 	d, err := ws.decide(c, op, by)
 	a := Assessment{Limits: d.limits, decision: d}
 	if err != nil {

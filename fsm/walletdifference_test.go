@@ -17,6 +17,9 @@ func everyRule() fsm.WalletRules {
 	c := &r.Chains[0]
 	c.Native, c.MaxCalldata, c.Fees.DataPerByte, c.Safes = "ETH", 100, "0.000001", []string{cold}
 	c.Limits[0].ConfirmedBy = []byte("ledger")
+	r.DenyLists, r.StopAfterRefusals, r.ChangeAddresses, c.Batches = []string{"sanctions"}, 5, 5, []string{haven}
+	l := &c.Limits[0]
+	l.ApprovalAbove, l.WithoutApproval, l.PerClient, l.PerDestination, l.AllowLists = "1", "2", "3", "4", []string{"customers"}
 	c.Calls = []fsm.CallRule{{Contract: shop, Method: "0x01", Approval: true}}
 	c.TypedData = []fsm.CallRule{{Contract: shop, Method: "Order", Approval: true}}
 	return r
@@ -90,7 +93,8 @@ chains[chain 1].limits[ETH to any].confirmed_by changes from bGVkZ2Vy to unset
 chains[chain 1].limits removes {asset: "ETH", to: ["SHOP"], per_period: "1"}
 chains[chain 1].calls[0x01 on SHOP].approval changes from true to false
 messages adds "a\nb"
-on chain 1, ETH to SHOP falls under the limit {asset: "ETH", to: ["any"], per_transaction: "5", per_period: "20", approval_after: "10"}`
+on chain 1, ETH to SHOP falls under the limit {asset: "ETH", to: ["any"], per_transaction: "5", per_period: "20", approval_after: "10", ` +
+		`approval_above: "1", without_approval: "2", per_client: "3", per_destination: "4", allow_lists: ["customers"]}`
 	if got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}

@@ -140,6 +140,9 @@ func (f *family) checkFields(c *ChainRules) error {
 			return invalid("the rules of a %s wallet have only %s", f.title, only)
 		}
 	}
+	if len(c.Batches) > 0 && !f.has(fieldCalls) {
+		return invalid("batches: a %s wallet calls no contracts, and one transaction can pay many addresses anyway", f.title)
+	}
 	if f.has(fieldChainID) && c.ChainID == 0 {
 		return invalid("chain_id is missing")
 	}

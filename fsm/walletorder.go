@@ -20,6 +20,12 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 		return "the rescue address changes"
 	case r.Addresses > was.Addresses:
 		return "the range of addresses grows"
+	case !countWithin(r.ChangeAddresses, was.ChangeAddresses):
+		return "change can go to more addresses"
+	case !countWithin(r.StopAfterRefusals, was.StopAfterRefusals):
+		return "the wallet stops after more refusals, or never"
+	case !subset(was.DenyLists, r.DenyLists):
+		return "a deny list no longer applies"
 	}
 	for _, m := range r.Messages {
 		if !was.allowsMessage(m) {
@@ -39,6 +45,9 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	return ""
 }
 
+// countWithin is Decimal.within for counts, of which zero sets no limit.
+func countWithin(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
+
 func (r *WalletRules) allowsMessage(text string) bool {
 	return slices.ContainsFunc(r.Messages, func(beginning string) bool { return strings.HasPrefix(text, beginning) })
 }
@@ -56,6 +65,8 @@ func (c chainView) loosens(was chainView) string {
 		return "more calldata is allowed"
 	case !subset(c.Safes, was.Safes):
 		return "a Safe is new"
+	case !subset(c.Batches, was.Batches):
+		return "a batch contract is new"
 	case !callsWithin(c.Calls, was.Calls) || !callsWithin(c.TypedData, was.TypedData):
 		return "a call or a type of message is new, or needs no approval any more"
 	}
@@ -97,8 +108,12 @@ func (c chainView) loosensLimits(was chainView) string {
 }
 
 func (l *Limit) within(was *Limit, decimals uint32) bool {
-	return l.PerTransaction.within(was.PerTransaction, decimals) && l.PerPeriod.within(was.PerPeriod, decimals) &&
-		l.ApprovalAfter.within(was.ApprovalAfter, decimals) && (len(was.ConfirmedBy) == 0 || bytes.Equal(l.ConfirmedBy, was.ConfirmedBy))
+	amounts := func(l *Limit) []Decimal {
+		return []Decimal{l.PerTransaction, l.PerPeriod, l.ApprovalAfter, l.ApprovalAbove, l.WithoutApproval, l.PerClient, l.PerDestination}
+	}
+	return slices.EqualFunc(amounts(l), amounts(was), func(now, before Decimal) bool { return now.within(before, decimals) }) &&
+		(len(was.ConfirmedBy) == 0 || bytes.Equal(l.ConfirmedBy, was.ConfirmedBy)) &&
+		(len(was.AllowLists) == 0 || len(l.AllowLists) > 0 && subset(l.AllowLists, was.AllowLists))
 }
 
 // heir is a destination of an earlier limit that these rules still allow; empty if there is none.

@@ -43,6 +43,10 @@ type WalletRules struct {
 	Addresses uint32        `cbor:"4,keyasint,omitempty"` // an HD wallet uses the indexes below it; 0 for a single key
 	Chains    []ChainRules  `cbor:"5,keyasint,omitempty"`
 	Messages  []string      `cbor:"6,keyasint,omitempty"` // the beginnings of plain messages that may be signed
+
+	DenyLists         []string `cbor:"7,keyasint,omitempty" level:"3"` // names of address lists
+	StopAfterRefusals uint32   `cbor:"8,keyasint,omitempty" level:"3"` // within one period; 0: never. See CountRefusal
+	ChangeAddresses   uint32   `cbor:"9,keyasint,omitempty" level:"3"` // change goes to the indexes below it; 0: to all of Addresses
 }
 
 // Approvers of a wallet. The zero value is as many custodians as their threshold.
@@ -62,6 +66,8 @@ type ChainRules struct {
 	TypedData   []CallRule `cbor:"7,keyasint,omitempty"`
 	Safes       []string   `cbor:"8,keyasint,omitempty"`
 	MaxCalldata uint32     `cbor:"9,keyasint,omitempty"` // bytes; 0: DefaultCalldata
+
+	Batches []string `cbor:"10,keyasint,omitempty" level:"3"` // contracts whose batch calls are decoded into payments
 }
 
 // FeeRules limit fees, in the chain's own coin.
@@ -88,6 +94,12 @@ type Limit struct {
 	PerPeriod      Decimal  `cbor:"4,keyasint,omitempty"`
 	ApprovalAfter  Decimal  `cbor:"5,keyasint,omitempty"` // of the period's total
 	ConfirmedBy    []byte   `cbor:"6,keyasint,omitempty"` // DER SubjectPublicKeyInfo of a second service, see Confirmation
+
+	ApprovalAbove   Decimal  `cbor:"7,keyasint,omitempty" level:"3"`  // of one transaction
+	WithoutApproval Decimal  `cbor:"8,keyasint,omitempty" level:"3"`  // is ApprovalAfter for the total that leaves out what was approved
+	PerClient       Decimal  `cbor:"9,keyasint,omitempty" level:"3"`  // is PerPeriod for each identity
+	PerDestination  Decimal  `cbor:"10,keyasint,omitempty" level:"3"` // is PerPeriod for each address
+	AllowLists      []string `cbor:"11,keyasint,omitempty" level:"3"` // narrow ToAny to the addresses in these lists
 }
 
 // CallRule allows one method of a contract, or one type of EIP-712 message for it.
@@ -189,6 +201,13 @@ func (r *WalletRules) check(a Account, payable func(string) bool) error {
 		return invalid("messages: an empty beginning would allow every message")
 	case r.Rescue != "" && !payable(r.Rescue):
 		return invalid("rescue: %q is not an address", clip(r.Rescue))
+	case r.StopAfterRefusals > MaxRefusals:
+		return invalid("stop_after_refusals may be at most %d", MaxRefusals)
+	case r.ChangeAddresses > 0 && (!a.HD() || family.exclusion != byInputs):
+		return invalid("change_addresses is only for an HD wallet whose transactions have change")
+	}
+	if err := checkListNames("deny_lists", r.DenyLists); err != nil {
+		return err
 	}
 	if size := len(must(encoding.Marshal(r))); size > maxRules {
 		return invalid("the rules have %d bytes; the limit is %d, which is about 600 addresses", size, maxRules)
@@ -216,6 +235,10 @@ func (c chainView) check(payable func(string) bool) error {
 		return invalid("max_calldata may be at most %d bytes", MaxCalldata)
 	case slices.ContainsFunc(c.Safes, func(s string) bool { return !isAddress(s) }):
 		return invalid("safes: each one must be an address")
+	case slices.ContainsFunc(c.Batches, func(s string) bool { return !isAddress(s) }):
+		return invalid("batches: each one must be an address")
+	case slices.ContainsFunc(slices.Concat(c.Calls, c.TypedData), func(r CallRule) bool { return slices.Contains(c.Batches, r.Contract) }):
+		return invalid("a contract in batches cannot be in calls or typed_data too, because those could spend its allowance uncounted")
 	}
 	decimals := c.coin().Decimals
 	err := cmp.Or(
@@ -275,8 +298,12 @@ func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(strin
 		return invalid("asset %q is neither %s nor one of the tokens", clip(l.Asset), c.coin().Symbol)
 	case len(l.To) == 0:
 		return invalid("to is missing: give a list of addresses, %s or %s", ToAny, ToOwn)
-	case l.PerPeriod == "" && l.ApprovalAfter == "":
+	case l.PerPeriod+l.ApprovalAfter+l.WithoutApproval == "" && l.ApprovalAbove+l.PerClient+l.PerDestination != "":
+		return invalid("a limit also needs per_period, without_approval or approval_after, because any amount can be split up")
+	case l.PerPeriod+l.ApprovalAfter+l.WithoutApproval == "":
 		return invalid("a limit needs per_period or approval_after, because any amount can be split into small transactions")
+	case len(l.AllowLists) > 0 && l.To[0] != ToAny:
+		return invalid("allow_lists narrows a limit whose to is %s", ToAny)
 	case len(l.ConfirmedBy) > 0 && !warrant.Verifiable(l.ConfirmedBy):
 		return invalid("confirmed_by is not an Ed25519, P-256 or P-384 public key")
 	}
@@ -290,7 +317,9 @@ func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(strin
 		grouped[[2]string{l.Asset, to}] = true
 	}
 	return cmp.Or(l.PerTransaction.check("per_transaction", a.Decimals), l.PerPeriod.check("per_period", a.Decimals),
-		l.ApprovalAfter.check("approval_after", a.Decimals))
+		l.ApprovalAfter.check("approval_after", a.Decimals), l.ApprovalAbove.check("approval_above", a.Decimals),
+		l.WithoutApproval.check("without_approval", a.Decimals), l.PerClient.check("per_client", a.Decimals),
+		l.PerDestination.check("per_destination", a.Decimals), checkListNames("allow_lists", l.AllowLists))
 }
 
 // isWord accepts printable ASCII without the characters that separate the fields of an event.
@@ -314,7 +343,16 @@ func (r CallRule) word() string {
 }
 
 func (l Limit) word() string {
-	return fmt.Sprintf("%s to %s: per_transaction=%s per_period=%s approval_after=%s confirmed_by=%s", l.Asset, strings.Join(l.To, ", "),
+	text := fmt.Sprintf("%s to %s: per_transaction=%s per_period=%s approval_after=%s confirmed_by=%s", l.Asset, strings.Join(l.To, ", "),
 		cmp.Or(l.PerTransaction, "unlimited"), cmp.Or(l.PerPeriod, "unlimited"), cmp.Or(l.ApprovalAfter, "never"),
 		cmp.Or(base64.StdEncoding.EncodeToString(l.ConfirmedBy), "nobody"))
+	for _, field := range [][2]string{
+		{"approval_above", string(l.ApprovalAbove)}, {"without_approval", string(l.WithoutApproval)}, {"per_client", string(l.PerClient)},
+		{"per_destination", string(l.PerDestination)}, {"allow_lists", joined(l.AllowLists)},
+	} {
+		if field[1] != "" {
+			text += " " + field[0] + "=" + field[1]
+		}
+	}
+	return text
 }

@@ -1,10 +1,7 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 )
 
 // SignTransfer counts a transaction or a message that a node has signed against a wallet's limits. The node releases the signature only
@@ -23,6 +20,10 @@ type SignTransfer struct {
 	Confirmation Confirmation `cbor:"9,keyasint,omitzero"`
 	// Terms are set only in a request for approval, which has nothing else but Name and Transfer.
 	Terms Terms `cbor:"10,keyasint,omitzero"`
+
+	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"` // one for each payment, if those have the withdrawal ids
+	Coins         Coins          `cbor:"12,keyasint,omitzero" level:"3"`
+	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // of a permit: see Allowance
 }
 
 // ConsumedNonce is what a transaction with a nonce has in Consumes.
@@ -84,10 +85,11 @@ func (x *execution) withTerms() Command {
 func (c *SignTransfer) check(payable func(string) bool) error {
 	malformed := func(consumed string) bool { return !isWord(consumed, maxDestination) }
 	if len(c.Consumes) == 0 || len(c.Consumes) > maxInputs || slices.ContainsFunc(c.Consumes, malformed) || !c.Fee.valid() ||
-		c.Fee != "" && c.Size == 0 || c.ID != "" && !isWord(c.ID, maxShort) {
+		c.Fee != "" && c.Size == 0 || c.ID != "" && !isWord(c.ID, maxShort) || c.Coins.malformed() || !c.Expires.inCalendar() ||
+		len(c.Confirmations) != 0 && len(c.Confirmations) != len(c.Transfer.Payments) {
 		return invalid("the decoded transaction is malformed")
 	}
-	if at := c.Confirmation.IssuedAt; at < 0 || at > int64(lastInstant)/1000 || len(c.Confirmation.Signature) > maxRecipient {
+	if c.Confirmation.malformed() || slices.ContainsFunc(c.Confirmations, Confirmation.malformed) {
 		return invalid("the confirmation needs a time in Unix seconds, and a signature of at most %d bytes", maxRecipient)
 	}
 	return c.Transfer.check(payable)
@@ -123,23 +125,16 @@ func (c SignTransfer) sign(x *execution) error {
 		d.before.remove(s, d.wallet)
 	}
 	next.put(s, d.wallet)
-	if id := c.Transfer.Withdrawal; id != "" {
-		until := s.now.Add(d.wallet.Rules.Period)
-		if len(c.Confirmation.Signature) > 0 { // until every confirmation that was issued for it so far has expired
-			until = max(until, s.now.Add(clockGrace+ConfirmationLife))
-		}
-		(&withdrawal{Wallet: c.Name, ID: id, Spend: next.Index, Until: until}).put(s)
-	}
+	c.bindWithdrawals(s, d.wallet, next, s.now, d.accepted)
 	if d.known == nil {
-		for _, p := range c.Transfer.Payments {
-			if p.Allowance != NoAllowance {
-				c.allow(s, p)
-			}
+		for _, a := range s.lapsedAllowances(&c, d.allowancesOverLimit()) {
+			a.remove(s)
 		}
+		c.changeAllowances(s)
 	}
 	x.result.KeyID = d.key.ID
 	if d.known == nil || d.known.ID != c.ID {
-		x.emit(Event{Subject: WalletSubject(c.Name), SubjectID: string(d.key.ID), Version: d.key.Primary, To: "signed", Detail: d.detail()})
+		d.record(x)
 	}
 	if d.level >= WayOutLevel {
 		for _, r := range d.superseded(x.entry.Actor) {
@@ -147,84 +142,4 @@ func (c SignTransfer) sign(x *execution) error {
 		}
 	}
 	return nil
-}
-
-// WalletSubject is the subject of the events of what a wallet has signed. They are not the key's, or its history would drown in them.
-func WalletSubject(name KeyName) string { return "wallet/" + string(name) }
-
-// detail is the transaction in the lifecycle log. Amounts are in the units of the rules at that time. ReadSigned is its inverse.
-func (d *decision) detail() string {
-	t := &d.Transfer
-	fields := []string{"kind=" + string(t.Kind), "id=" + d.ID}
-	add := func(name, value string) {
-		if value != "" {
-			fields = append(fields, name+"="+value)
-		}
-	}
-	if t.ChainID != 0 {
-		add("chain", formatUint(t.ChainID))
-	}
-	add("from", t.From)
-	if d.Nonce != nil {
-		add("nonce", formatUint(*d.Nonce))
-	}
-	if d.Size > 0 {
-		add("max_fee", string(decimalOf(d.fee, d.chain.coin().Decimals)))
-	}
-	add("contract", t.Contract)
-	add("method", t.Method)
-	add("withdrawal", t.Withdrawal)
-	if n := len(d.before.Signings); n > 0 {
-		add("replaces", d.before.Signings[n-1].ID)
-	}
-	if d.signing.Approval != nil || d.rescue != nil {
-		add("approved", "true")
-	}
-	for _, p := range t.Payments {
-		a, _ := d.chain.asset(p.Token)
-		name := "pay"
-		if p.Allowance != NoAllowance {
-			name = "allow"
-		}
-		add(name, string(decimalOf(p.Amount.Int(), a.Decimals))+","+a.Symbol+","+p.To)
-		if p.Own && d.state.FeatureLevel() >= 3 { // so that a restore counts it against the right limit
-			add("own", "true")
-		}
-	}
-	return strings.Join(fields, " ")
-}
-
-// SignedTransaction is an entry of a wallet's history.
-type SignedTransaction struct {
-	Kind                                                            TransferKind
-	ChainID                                                         uint64
-	ID, From, Nonce, MaxFee, Contract, Method, Withdrawal, Replaces string
-	Approved                                                        bool
-	Payments                                                        []SignedPayment
-}
-
-// SignedPayment is a payment in a wallet's history.
-type SignedPayment struct {
-	Amount, Asset, To string
-	Allowance, Own    bool
-}
-
-// ReadSigned takes apart an event whose subject is a WalletSubject.
-func ReadSigned(e Event) SignedTransaction {
-	t, fields := SignedTransaction{}, map[string]string{}
-	for field := range strings.FieldsSeq(e.Detail) {
-		name, value, _ := strings.Cut(field, "=")
-		if parts := strings.Split(value, ","); len(parts) == 3 {
-			t.Payments = append(t.Payments, SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Allowance: name == "allow"})
-		}
-		if name == "own" && len(t.Payments) > 0 {
-			t.Payments[len(t.Payments)-1].Own = true
-		}
-		fields[name] = value
-	}
-	t.ChainID, _ = strconv.ParseUint(cmp.Or(fields["chain"], "0"), 10, 64) // detail wrote it
-	t.Kind, t.ID, t.From, t.Nonce, t.MaxFee = TransferKind(fields["kind"]), fields["id"], fields["from"], fields["nonce"], fields["max_fee"]
-	t.Contract, t.Method, t.Withdrawal, t.Replaces = fields["contract"], fields["method"], fields["withdrawal"], fields["replaces"]
-	t.Approved = fields["approved"] != ""
-	return t
 }

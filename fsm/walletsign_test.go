@@ -185,7 +185,7 @@ func TestCallsMessagesAndSafes(t *testing.T) {
 
 	text := fsm.SignTransfer{Name: "hot", Consumes: []string{"d"}, Transfer: fsm.Transfer{Kind: fsm.KindMessage, Data: []byte("Log in\x1b")}}
 	x.signs(text)
-	if words := x.m.State().Wallets().Assess(&text, fsm.OpSignTransfer).Words(); !slices.Contains(words, `message: "Log in\x1b"`) {
+	if words := x.m.State().Wallets().Assess(&text, fsm.OpSignTransfer, "").Words(); !slices.Contains(words, `message: "Log in\x1b"`) {
 		t.Errorf("%q", words)
 	}
 }

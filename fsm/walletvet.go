@@ -6,16 +6,21 @@ import (
 )
 
 // Vet is Assess for a node that is about to propose the command for an identity. Below WayOutLevel it makes up for Apply as far as a
-// proposer can: it may change c.Consumes, and it names the requests that must be withdrawn first. It cannot see the entries that are
+// proposer can: it may change c, and it names the requests that must be withdrawn first. It cannot see the entries that are
 // committed between this state and the command.
 func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
-	a := ws.assess(c, op, by)
 	if ws.state.FeatureLevel() >= WayOutLevel {
+		return ws.Assess(c, op, by)
+	}
+	c.Coins, c.Expires = Coins{}, 0
+	a := ws.Assess(c, op, by)
+	if a.decision.confusable {
+		a.Result = ws.state.Requires(WayOutLevel, "a confirmed transferFrom")
 		return a
 	}
 	if d := &a.decision; d.crowded && (op == OpSignRescue || c.Transfer.plainCancellation()) || d.uncounted() {
 		c.Consumes = apart(c)
-		a = ws.assess(c, op, by)
+		a = ws.Assess(c, op, by)
 	}
 	if a.Result.Code == CodeOK && a.Approval == "" {
 		for _, r := range a.decision.superseded(by) {
@@ -47,7 +52,7 @@ func (d *decision) uncounted() bool {
 // apart names what a transaction consumes so that only the fee bumps of its transfer join it. It then counts in full beside the
 // transactions that it replaces, which is never too little, and their number does not stop it.
 func apart(c *SignTransfer) []string {
-	transfer, all := c.Transfer.hash(), make([]string, len(c.Consumes))
+	transfer, all := c.Transfer.Hash(), make([]string, len(c.Consumes))
 	for i, consumed := range c.Consumes {
 		all[i] = fmt.Sprintf("apart/%x", sha256.Sum256(append(transfer[:], consumed...)))
 	}

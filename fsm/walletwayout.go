@@ -87,7 +87,7 @@ func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
 		if c, is := asked.(SignRescue); is {
 			asked = SignTransfer(c)
 		}
-		if c, is := asked.(SignTransfer); is && c.Name == d.Name && c.Transfer.hash() == d.signing.Transfer {
+		if c, is := asked.(SignTransfer); is && c.Name == d.Name && c.Transfer.Hash() == d.signing.Transfer {
 			all = append(all, r)
 		}
 		return true

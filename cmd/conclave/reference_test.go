@@ -203,6 +203,8 @@ func limitPage(p *page) {
 		"transactions of one wallet within its period", count(fsm.MaxSpends),
 		"transactions of all wallets within theirs", count(fsm.MaxAllSpends),
 		"open allowances of one wallet", count(fsm.MaxAllowances), "payments in one transaction", count(fsm.MaxPayments),
+		"address lists", count(fsm.MaxAddressLists), "addresses in one list", count(fsm.MaxListed),
+		"addresses in all lists and their staged changes", count(fsm.MaxAllListed), "refusals before a wallet stops", count(fsm.MaxRefusals),
 		"data of a contract call, or a plain message", size(fsm.MaxCalldata),
 		"Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
 		"PSBT", size(bitcoin.MaxPSBT), "inputs of a PSBT", count(bitcoin.MaxInputs), "outputs of a PSBT", count(bitcoin.MaxOutputs))

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -35,15 +36,16 @@ func TestHotWallet(t *testing.T) {
 		return admin.run(t, "usage", "list", "--key", "treasury/hot", "-o", "json").has("no limit allows USDC")
 	})
 
-	p.sees(b, "wallet sign", `above 10 ETH`, `needs 2 of @treasury`)
+	p.sees(b, "wallet sign", `more than 5 ETH`, `needs 2 of @treasury`)
 	p.sees(b, "request list", `treasury/hot pays: 7 ETH to 0x3333`)
 	p.sees(b, "wallet show", `^1 +ETH +4 +16 +6 +any$`)
 	p.sees(b, "request show", `^ +chain: 1$`, `^ +sender: 0x`, `^ +pays: 7 ETH to 0x3333`, `^ +fee at most: 0.02 ETH$`)
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "wallet history", `4 ETH to 0x1111`, `7 ETH to 0x3333`)
+	p.sees(b, "wallet history", `^time,id,kind,entry,amount,asset,address,`, `,transfer,payment,7,ETH,0x3333.*,true,false$`, `,max_fee,0.00063,`)
 
 	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
-	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +0 +any$`)
+	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +6 +any$`)
 	p.sees(b, "wallet set-rules", `the limit for ETH to any allows more`)
 	p.sees(b, "request show", `^note +.*\[ETH to any\].per_period changes from "12" to "20"$`)
 
@@ -56,4 +58,30 @@ func TestHotWallet(t *testing.T) {
 	p.sees(b, "wallet rescue", `^rescue +open to rescuer until .*spent 0 of 0.5 on chain 1$`)
 	p.sees(b, "key destroy", `confirms that it is empty`)
 	p.hasNoEvent()
+}
+
+// TestWalletRules runs that page's examples.
+func TestWalletRules(t *testing.T) {
+	t.Parallel()
+	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "wallet-rules.md")
+	p.who("").ok(t, "pki", "issue", "--role", "user", "--name", "tara")
+	p.who("").ok(t, "group", "add", "treasury", "tara")
+	p.write("customers.txt", b.Take("text"))
+	p.write("rules.yaml", b.Take("yaml"))
+	p.write("withdrawals.yaml", b.Take("yaml"))
+	const tx = `{"chainId": 1, "nonce": 0, "gas": 90000, "gasPrice": 1, "to": "0x%s", "value": 3, "data": "0x%s"}`
+	repeated := func(digit string) string { return strings.Repeat(digit, 40) }
+	batch := fmt.Sprintf("e63d38ed%064x%064x%064x%064s%064s%064x%064x%064x", 64, 160, 2, repeated("1"), repeated("3"), 2, 1, 2)
+	p.write("batch.json", fmt.Sprintf(tx, "D152f549545093347A162Dce210e7293f1452150", batch))
+	p.write("denied.json", fmt.Sprintf(tx, repeated("6"), ""))
+	p.write("unlisted.json", fmt.Sprintf(tx, repeated("7"), ""))
+
+	p.sees(b, "wallet set-address-list", `^customers +allow +ethereum +2 `)
+	p.sees(b, "wallet address-list", `^customers +allow +ethereum +3 +0 +payouts$`, `^sanctions +deny +ethereum +1 `)
+	p.sees(b, "wallet history", `,batch,payment,0.000000000000000002,ETH,0x3333.*,w-1042,`)
+	p.sees(b, "wallet sign", `on the deny list sanctions`)
+	p.sees(b, "wallet sign", `only to addresses in customers`)
+	p.sees(b, "wallet show", `^state +active, stopped`)
+	p.sees(b, "wallet release", `refused too many`)
+	p.awaitEvent("wallet-refused")
 }

@@ -22,7 +22,7 @@ func walletReply(w wallet.Wallet, err error) (*vaultpb.WalletReply, error) {
 	shown.Rules, shown.PendingRequests = rulesToPB(w.Rules), w.Pending()
 	shown.Rescue = rescueToPB(w)
 	shown.Limits = each(w.State.Wallets().Uses(w.Wallet), limitUseToPB)
-	return &vaultpb.WalletReply{Wallet: shown, Warnings: w.Warnings(), Index: w.State.Applied()}, nil
+	return &vaultpb.WalletReply{Wallet: shown, Warnings: w.Cautions(), Index: w.State.Applied()}, nil
 }
 
 func listedWalletToPB(w wallet.Wallet) *vaultpb.Wallet {
@@ -30,7 +30,7 @@ func listedWalletToPB(w wallet.Wallet) *vaultpb.Wallet {
 	return &vaultpb.Wallet{
 		Name: string(w.Key.Name), Chain: string(a.Chain), State: w.Key.PrimaryVersion().State.String(), Address: a.Address, Hd: a.HD(),
 		Network: a.Network, Script: a.Script, Held: w.State.Wallets().Held(w.Wallet), BackedUp: w.BackedUp,
-		LockedDown: cluster.Lockdown(w.Key) != nil,
+		LockedDown: cluster.Lockdown(w.Key) != nil, Stopped: w.Stopped, Refusals: uint32(w.Refusals(w.State.Time())),
 	}
 }
 
@@ -79,6 +79,7 @@ func limitUseToPB(u fsm.LimitUse) *vaultpb.LimitUse {
 func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
 	rules := &vaultpb.WalletRules{
 		Period: durationpb.New(r.Period), Rescue: r.Rescue, Addresses: r.Addresses, Chains: each(r.Chains, chainRulesToPB), Messages: r.Messages,
+		DenyLists: r.DenyLists, StopAfterRefusals: r.StopAfterRefusals, ChangeAddresses: r.ChangeAddresses,
 	}
 	if r.Approvers != (fsm.Approvers{}) {
 		rules.Approvers = &vaultpb.WalletApprovers{Group: r.Approvers.Group, Count: r.Approvers.Count}
@@ -88,7 +89,7 @@ func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
 
 func chainRulesToPB(c fsm.ChainRules) *vaultpb.ChainRules {
 	return &vaultpb.ChainRules{
-		ChainId: c.ChainID, Native: c.Native, Safes: c.Safes, MaxCalldata: c.MaxCalldata,
+		ChainId: c.ChainID, Native: c.Native, Safes: c.Safes, MaxCalldata: c.MaxCalldata, Batches: c.Batches,
 		Fees: &vaultpb.FeeRules{
 			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
 		},
@@ -99,6 +100,8 @@ func chainRulesToPB(c fsm.ChainRules) *vaultpb.ChainRules {
 			return &vaultpb.WalletLimit{
 				Asset: l.Asset, To: l.To, PerTransaction: string(l.PerTransaction), PerPeriod: string(l.PerPeriod),
 				ApprovalAfter: string(l.ApprovalAfter), ConfirmedBy: base64.StdEncoding.EncodeToString(l.ConfirmedBy),
+				ApprovalAbove: string(l.ApprovalAbove), WithoutApproval: string(l.WithoutApproval), PerClient: string(l.PerClient),
+				PerDestination: string(l.PerDestination), AllowLists: l.AllowLists,
 			}
 		}),
 		Calls: each(c.Calls, func(r fsm.CallRule) *vaultpb.CallRule {
@@ -114,6 +117,7 @@ func rulesFromPB(r *vaultpb.WalletRules) (fsm.WalletRules, error) {
 	rules := fsm.WalletRules{
 		Period: duration(r.GetPeriod()), Approvers: fsm.Approvers{Group: r.GetApprovers().GetGroup(), Count: r.GetApprovers().GetCount()},
 		Rescue: r.GetRescue(), Addresses: r.GetAddresses(), Chains: each(r.GetChains(), chainRulesFromPB), Messages: r.GetMessages(),
+		DenyLists: r.GetDenyLists(), StopAfterRefusals: r.GetStopAfterRefusals(), ChangeAddresses: r.GetChangeAddresses(),
 	}
 	for i, c := range r.GetChains() {
 		for j, l := range c.GetLimits() {
@@ -140,7 +144,7 @@ func confirmerFromPB(text string) (der []byte, ok bool) {
 func chainRulesFromPB(c *vaultpb.ChainRules) fsm.ChainRules {
 	fees := c.GetFees()
 	return fsm.ChainRules{
-		ChainID: c.GetChainId(), Native: c.GetNative(), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(),
+		ChainID: c.GetChainId(), Native: c.GetNative(), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(), Batches: c.GetBatches(),
 		Fees: fsm.FeeRules{
 			PerTransaction: fsm.Decimal(fees.GetPerTransaction()), PerPeriod: fsm.Decimal(fees.GetPerPeriod()),
 			DataPerByte: fsm.Decimal(fees.GetDataPerByte()),
@@ -151,7 +155,9 @@ func chainRulesFromPB(c *vaultpb.ChainRules) fsm.ChainRules {
 		Limits: each(c.GetLimits(), func(l *vaultpb.WalletLimit) fsm.Limit {
 			return fsm.Limit{
 				Asset: l.GetAsset(), To: l.GetTo(), PerTransaction: fsm.Decimal(l.GetPerTransaction()), PerPeriod: fsm.Decimal(l.GetPerPeriod()),
-				ApprovalAfter: fsm.Decimal(l.GetApprovalAfter()),
+				ApprovalAfter: fsm.Decimal(l.GetApprovalAfter()), ApprovalAbove: fsm.Decimal(l.GetApprovalAbove()),
+				WithoutApproval: fsm.Decimal(l.GetWithoutApproval()), PerClient: fsm.Decimal(l.GetPerClient()),
+				PerDestination: fsm.Decimal(l.GetPerDestination()), AllowLists: l.GetAllowLists(),
 			}
 		}),
 		Calls: each(c.GetCalls(), func(r *vaultpb.CallRule) fsm.CallRule {
@@ -168,8 +174,15 @@ func signingFromPB(r *vaultpb.SignTransactionRequest) wallet.Request {
 	return wallet.Request{
 		Name: fsm.KeyName(r.GetName()), Transaction: []byte(r.GetTransaction()), TypedData: []byte(r.GetTypedData()), Message: r.GetMessage(),
 		PSBT: r.GetPsbt(), From: r.GetFrom(), Path: r.GetPath(), ToPath: r.GetToPath(), Withdrawal: c.GetWithdrawalId(),
-		Confirmation: fsm.Confirmation{IssuedAt: c.GetIssuedAt(), Signature: wallet.PlainSignature(c.GetSignature())},
+		Confirmation: confirmationFromPB(c),
+		Withdrawals: each(r.GetWithdrawals(), func(w *vaultpb.Confirmation) wallet.Withdrawal {
+			return wallet.Withdrawal{ID: w.GetWithdrawalId(), To: w.GetTo(), Amount: w.GetAmount(), Confirmation: confirmationFromPB(w)}
+		}),
 	}
+}
+
+func confirmationFromPB(c *vaultpb.Confirmation) fsm.Confirmation {
+	return fsm.Confirmation{IssuedAt: c.GetIssuedAt(), Signature: wallet.PlainSignature(c.GetSignature())}
 }
 
 func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
@@ -177,17 +190,23 @@ func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
 	return &vaultpb.SignedTransaction{
 		Time: stamp(e.SignedAt()), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
 		MaxFee: t.MaxFee, Contract: t.Contract, Method: t.Method, WithdrawalId: t.Withdrawal, Replaces: t.Replaces, Approved: t.Approved,
-		Rescue: e.Action == fsm.OpSignRescue,
+		Rescue: e.Action == fsm.OpSignRescue, Owner: t.Owner,
+		Inputs: each(t.Inputs, func(c fsm.SignedCoin) *vaultpb.WalletCoin {
+			return &vaultpb.WalletCoin{Outpoint: c.Name, Path: c.Path, Amount: c.Amount}
+		}),
+		Change: each(t.Change, func(c fsm.SignedCoin) *vaultpb.WalletCoin {
+			return &vaultpb.WalletCoin{Address: c.Name, Path: c.Path, Amount: c.Amount}
+		}),
 		Payments: each(t.Payments, func(p fsm.SignedPayment) *vaultpb.WalletPayment {
-			return &vaultpb.WalletPayment{Asset: p.Asset, Amount: p.Amount, To: p.To, Allowance: p.Allowance}
+			return &vaultpb.WalletPayment{Asset: p.Asset, Amount: p.Amount, To: p.To, Allowance: p.Allowance, Own: p.Own, WithdrawalId: p.Withdrawal}
 		}),
 	}
 }
 
-func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet) *vaultpb.Allowance {
+func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet, now fsm.Time) *vaultpb.Allowance {
 	amount, symbol := a.InUnits(w)
 	return &vaultpb.Allowance{
 		ChainId: a.ChainID, Owner: a.Owner, Asset: symbol, Contract: a.Token, Spender: a.Spender, Amount: string(amount), Id: a.ID,
-		Time: stamp(a.At),
+		Time: stamp(a.At), Expired: a.Expired(now), Swept: a.Swept,
 	}
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -148,7 +149,9 @@ func (s walletsServer) WalletHistory(ctx context.Context, r *vaultpb.WalletHisto
 			Items: each(page.Events, signedToPB), NextPageToken: page.Next, Archived: archivedToPB(page.Archived), Index: page.Index,
 		}
 		if w := state.Wallets().Of(name); w != nil && r.GetPageToken() == "" {
-			reply.Allowances = each(state.Wallets().Allowances(name), func(a *fsm.Allowance) *vaultpb.Allowance { return allowanceToPB(a, w) })
+			reply.Allowances = each(state.Wallets().Allowances(name), func(a *fsm.Allowance) *vaultpb.Allowance {
+				return allowanceToPB(a, w, max(state.Time(), fsm.TimeOf(time.Now())))
+			})
 		}
 		return reply, nil
 	})

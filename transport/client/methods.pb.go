@@ -622,7 +622,18 @@ func (c *Client) SetWalletRules(ctx context.Context, in *vaultpb.SetWalletRulesR
 	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_SetWalletRules_FullMethodName, in, opts)
 }
 
-// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+// ChangeAddressList creates, changes or deletes a list that wallets' rules can name. Adding to an allow list, or removing from a deny
+// list, needs the approvers of every wallet that uses it. After any other change, no node signs what only the earlier list allowed.
+func (c *Client) ChangeAddressList(ctx context.Context, in *vaultpb.ChangeAddressListRequest, opts ...grpc.CallOption) (*vaultpb.AddressListsReply, error) {
+	return invoke[vaultpb.AddressListsReply](ctx, c, vaultpb.Wallets_ChangeAddressList_FullMethodName, in, opts)
+}
+
+// GetAddressLists returns the address lists that the caller may see, or one list with a page of its addresses.
+func (c *Client) GetAddressLists(ctx context.Context, in *vaultpb.GetAddressListsRequest, opts ...grpc.CallOption) (*vaultpb.AddressListsReply, error) {
+	return invoke[vaultpb.AddressListsReply](ctx, c, vaultpb.Wallets_GetAddressLists_FullMethodName, in, opts)
+}
+
+// ReleaseWallet lets a wallet sign again after a restore, a recovery or a stop. It needs the wallet's approvers.
 func (c *Client) ReleaseWallet(ctx context.Context, in *vaultpb.ReleaseWalletRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
 	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_ReleaseWallet_FullMethodName, in, opts)
 }

@@ -18251,15 +18251,18 @@ func (x *ProvenRecord) GetPath() [][]byte {
 // WalletRules say what a wallet signs. Whatever they do not allow is refused. Amounts are decimal numbers in the asset's own unit, such
 // as "0.02" for ether.
 type WalletRules struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Period        *durationpb.Duration   `protobuf:"bytes,1,opt,name=period,proto3" json:"period,omitempty"`        // length of the sliding window
-	Approvers     *WalletApprovers       `protobuf:"bytes,2,opt,name=approvers,proto3" json:"approvers,omitempty"`  // absent: as many custodians as their threshold
-	Rescue        string                 `protobuf:"bytes,3,opt,name=rescue,proto3" json:"rescue,omitempty"`        // the address that a compromised or deactivated wallet can still pay; empty: none
-	Addresses     uint32                 `protobuf:"varint,4,opt,name=addresses,proto3" json:"addresses,omitempty"` // an HD wallet uses the indexes below this number; 0: a million
-	Chains        []*ChainRules          `protobuf:"bytes,5,rep,name=chains,proto3" json:"chains,omitempty"`        // a Bitcoin wallet has one, without a chain id
-	Messages      []string               `protobuf:"bytes,6,rep,name=messages,proto3" json:"messages,omitempty"`    // a plain message (EIP-191) is signed if it is text that begins with one of these
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Period            *durationpb.Duration   `protobuf:"bytes,1,opt,name=period,proto3" json:"period,omitempty"`                                                   // length of the sliding window
+	Approvers         *WalletApprovers       `protobuf:"bytes,2,opt,name=approvers,proto3" json:"approvers,omitempty"`                                             // absent: as many custodians as their threshold
+	Rescue            string                 `protobuf:"bytes,3,opt,name=rescue,proto3" json:"rescue,omitempty"`                                                   // the address that a compromised or deactivated wallet can still pay; empty: none
+	Addresses         uint32                 `protobuf:"varint,4,opt,name=addresses,proto3" json:"addresses,omitempty"`                                            // an HD wallet uses the indexes below this number; 0: a million
+	Chains            []*ChainRules          `protobuf:"bytes,5,rep,name=chains,proto3" json:"chains,omitempty"`                                                   // a Bitcoin wallet has one, without a chain id
+	Messages          []string               `protobuf:"bytes,6,rep,name=messages,proto3" json:"messages,omitempty"`                                               // a plain message (EIP-191) is signed if it is text that begins with one of these
+	DenyLists         []string               `protobuf:"bytes,7,rep,name=deny_lists,json=denyLists,proto3" json:"deny_lists,omitempty"`                            // address lists; nothing pays, allows or calls an address in them
+	StopAfterRefusals uint32                 `protobuf:"varint,8,opt,name=stop_after_refusals,json=stopAfterRefusals,proto3" json:"stop_after_refusals,omitempty"` // the wallet stops when the rules have forbidden so many transfers in one period; 0: never
+	ChangeAddresses   uint32                 `protobuf:"varint,9,opt,name=change_addresses,json=changeAddresses,proto3" json:"change_addresses,omitempty"`         // Bitcoin: change goes to the indexes below this number; 0: to all of addresses
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WalletRules) Reset() {
@@ -18334,6 +18337,27 @@ func (x *WalletRules) GetMessages() []string {
 	return nil
 }
 
+func (x *WalletRules) GetDenyLists() []string {
+	if x != nil {
+		return x.DenyLists
+	}
+	return nil
+}
+
+func (x *WalletRules) GetStopAfterRefusals() uint32 {
+	if x != nil {
+		return x.StopAfterRefusals
+	}
+	return 0
+}
+
+func (x *WalletRules) GetChangeAddresses() uint32 {
+	if x != nil {
+		return x.ChangeAddresses
+	}
+	return 0
+}
+
 type WalletApprovers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: the custodians
@@ -18397,6 +18421,7 @@ type ChainRules struct {
 	TypedData     []*TypedDataRule       `protobuf:"bytes,7,rep,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"`
 	Safes         []string               `protobuf:"bytes,8,rep,name=safes,proto3" json:"safes,omitempty"`                                 // Safes whose transactions the wallet signs, always with its approvers
 	MaxCalldata   uint32                 `protobuf:"varint,9,opt,name=max_calldata,json=maxCalldata,proto3" json:"max_calldata,omitempty"` // bytes; 0: 4096
+	Batches       []string               `protobuf:"bytes,10,rep,name=batches,proto3" json:"batches,omitempty"`                            // contracts whose disperseEther and disperseToken are decoded into payments
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -18492,6 +18517,13 @@ func (x *ChainRules) GetMaxCalldata() uint32 {
 		return x.MaxCalldata
 	}
 	return 0
+}
+
+func (x *ChainRules) GetBatches() []string {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
 }
 
 type FeeRules struct {
@@ -18620,13 +18652,18 @@ type WalletLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Asset string                 `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"` // the chain's own coin, or a token's symbol
 	// Addresses; or "own" for the wallet's own addresses; or "any" for every address that no other limit of the asset lists.
-	To             []string `protobuf:"bytes,2,rep,name=to,proto3" json:"to,omitempty"`
-	PerTransaction string   `protobuf:"bytes,3,opt,name=per_transaction,json=perTransaction,proto3" json:"per_transaction,omitempty"`
-	PerPeriod      string   `protobuf:"bytes,4,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`
-	ApprovalAfter  string   `protobuf:"bytes,5,opt,name=approval_after,json=approvalAfter,proto3" json:"approval_after,omitempty"` // approvers must agree once the period's total would exceed this
-	ConfirmedBy    string   `protobuf:"bytes,6,opt,name=confirmed_by,json=confirmedBy,proto3" json:"confirmed_by,omitempty"`       // PEM or base64 of an Ed25519, P-256 or P-384 public key, whose holder must confirm each withdrawal
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	To              []string `protobuf:"bytes,2,rep,name=to,proto3" json:"to,omitempty"`
+	PerTransaction  string   `protobuf:"bytes,3,opt,name=per_transaction,json=perTransaction,proto3" json:"per_transaction,omitempty"`
+	PerPeriod       string   `protobuf:"bytes,4,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`
+	ApprovalAfter   string   `protobuf:"bytes,5,opt,name=approval_after,json=approvalAfter,proto3" json:"approval_after,omitempty"`       // approvers must agree once the period's total would exceed this
+	ConfirmedBy     string   `protobuf:"bytes,6,opt,name=confirmed_by,json=confirmedBy,proto3" json:"confirmed_by,omitempty"`             // PEM or base64 of an Ed25519, P-256 or P-384 public key, whose holder must confirm each withdrawal
+	ApprovalAbove   string   `protobuf:"bytes,7,opt,name=approval_above,json=approvalAbove,proto3" json:"approval_above,omitempty"`       // approvers must agree to a transaction that pays more than this
+	WithoutApproval string   `protobuf:"bytes,8,opt,name=without_approval,json=withoutApproval,proto3" json:"without_approval,omitempty"` // approvers must agree once the period's total of what they have not approved would exceed this
+	PerClient       string   `protobuf:"bytes,9,opt,name=per_client,json=perClient,proto3" json:"per_client,omitempty"`                   // the most in one period for each identity
+	PerDestination  string   `protobuf:"bytes,10,opt,name=per_destination,json=perDestination,proto3" json:"per_destination,omitempty"`   // the most in one period to each address
+	AllowLists      []string `protobuf:"bytes,11,rep,name=allow_lists,json=allowLists,proto3" json:"allow_lists,omitempty"`               // narrows "any" to the addresses in these address lists
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WalletLimit) Reset() {
@@ -18699,6 +18736,41 @@ func (x *WalletLimit) GetConfirmedBy() string {
 		return x.ConfirmedBy
 	}
 	return ""
+}
+
+func (x *WalletLimit) GetApprovalAbove() string {
+	if x != nil {
+		return x.ApprovalAbove
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetWithoutApproval() string {
+	if x != nil {
+		return x.WithoutApproval
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetPerClient() string {
+	if x != nil {
+		return x.PerClient
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetPerDestination() string {
+	if x != nil {
+		return x.PerDestination
+	}
+	return ""
+}
+
+func (x *WalletLimit) GetAllowLists() []string {
+	if x != nil {
+		return x.AllowLists
+	}
+	return nil
 }
 
 // CallRule allows calls of one method of a contract, with any arguments.
@@ -18839,6 +18911,8 @@ type Wallet struct {
 	PendingRequests []string               `protobuf:"bytes,12,rep,name=pending_requests,json=pendingRequests,proto3" json:"pending_requests,omitempty"` // ids of the requests for transfers that wait for approval, or to be signed
 	LockedDown      bool                   `protobuf:"varint,20,opt,name=locked_down,json=lockedDown,proto3" json:"locked_down,omitempty"`               // a lockdown covers its key, so it signs nothing whatever its state
 	Rescue          *WalletRescue          `protobuf:"bytes,30,opt,name=rescue,proto3" json:"rescue,omitempty"`                                          // absent: none is open
+	Stopped         bool                   `protobuf:"varint,31,opt,name=stopped,proto3" json:"stopped,omitempty"`                                       // by stop_after_refusals, until ReleaseWallet
+	Refusals        uint32                 `protobuf:"varint,32,opt,name=refusals,proto3" json:"refusals,omitempty"`                                     // that count towards stop_after_refusals
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -18971,6 +19045,20 @@ func (x *Wallet) GetRescue() *WalletRescue {
 	return nil
 }
 
+func (x *Wallet) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *Wallet) GetRefusals() uint32 {
+	if x != nil {
+		return x.Refusals
+	}
+	return 0
+}
+
 // LimitUse is how much of a limit is spent in the present window.
 type LimitUse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -18980,7 +19068,7 @@ type LimitUse struct {
 	Spent           string                 `protobuf:"bytes,4,opt,name=spent,proto3" json:"spent,omitempty"`
 	PerPeriod       string                 `protobuf:"bytes,5,opt,name=per_period,json=perPeriod,proto3" json:"per_period,omitempty"`                   // empty: no limit
 	Remaining       string                 `protobuf:"bytes,6,opt,name=remaining,proto3" json:"remaining,omitempty"`                                    // empty: no limit
-	WithoutApproval string                 `protobuf:"bytes,7,opt,name=without_approval,json=withoutApproval,proto3" json:"without_approval,omitempty"` // what can still be spent before approval_after; empty: the limit has none
+	WithoutApproval string                 `protobuf:"bytes,7,opt,name=without_approval,json=withoutApproval,proto3" json:"without_approval,omitempty"` // what can still be spent before a total needs approvers; empty: none ever does
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -19702,6 +19790,352 @@ func (x *ReleaseWalletRequest) GetReason() string {
 	return ""
 }
 
+// ChangeAddressListRequest takes at most 250 addresses. Send a larger tightening in several calls. Stage any other large change: send
+// pieces of at most 5000 addresses with one label in stage, and then that label without addresses. Approvers sign the pieces' hash.
+type ChangeAddressListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the same form as a key's
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`   // allow or deny; it is needed for a new list, like chain, and never changes
+	Chain         string                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"` // as in CreateWalletRequest, like network
+	Network       string                 `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
+	Addresses     []string               `protobuf:"bytes,6,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Remove        bool                   `protobuf:"varint,7,opt,name=remove,proto3" json:"remove,omitempty"` // the addresses are removed, and not added
+	Stage         string                 `protobuf:"bytes,8,opt,name=stage,proto3" json:"stage,omitempty"`    // a list has one staged change, so another label discards the earlier pieces
+	Delete        bool                   `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"` // deletes the list, which no wallet may use
+	Reason        string                 `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeAddressListRequest) Reset() {
+	*x = ChangeAddressListRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeAddressListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeAddressListRequest) ProtoMessage() {}
+
+func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
+func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+}
+
+func (x *ChangeAddressListRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *ChangeAddressListRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
+}
+
+func (x *ChangeAddressListRequest) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *ChangeAddressListRequest) GetDelete() bool {
+	if x != nil {
+		return x.Delete
+	}
+	return false
+}
+
+func (x *ChangeAddressListRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type GetAddressListsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`      // empty: all lists, without their addresses
+	Staged        bool                   `protobuf:"varint,2,opt,name=staged,proto3" json:"staged,omitempty"` // the addresses of the staged change, in place of the list's
+	PageSize      int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetAddressListsRequest) Reset() {
+	*x = GetAddressListsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetAddressListsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetAddressListsRequest) ProtoMessage() {}
+
+func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
+func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+}
+
+func (x *GetAddressListsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetAddressListsRequest) GetStaged() bool {
+	if x != nil {
+		return x.Staged
+	}
+	return false
+}
+
+func (x *GetAddressListsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *GetAddressListsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type AddressListsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lists         []*AddressList         `protobuf:"bytes,1,rep,name=lists,proto3" json:"lists,omitempty"`
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"` // sorted; the hash of a staged change is SHA-256 of all of them, each followed by a line feed
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddressListsReply) Reset() {
+	*x = AddressListsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddressListsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddressListsReply) ProtoMessage() {}
+
+func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
+func (*AddressListsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+}
+
+func (x *AddressListsReply) GetLists() []*AddressList {
+	if x != nil {
+		return x.Lists
+	}
+	return nil
+}
+
+func (x *AddressListsReply) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *AddressListsReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *AddressListsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type AddressList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // allow or deny
+	Chain         string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"`
+	Network       string                 `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"`
+	Count         uint32                 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`    // of its addresses
+	Staged        uint32                 `protobuf:"varint,6,opt,name=staged,proto3" json:"staged,omitempty"`  // the number of addresses in its staged change
+	Wallets       []string               `protobuf:"bytes,7,rep,name=wallets,proto3" json:"wallets,omitempty"` // that use it, as far as the caller may read them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddressList) Reset() {
+	*x = AddressList{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddressList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddressList) ProtoMessage() {}
+
+func (x *AddressList) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
+func (*AddressList) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+}
+
+func (x *AddressList) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AddressList) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AddressList) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *AddressList) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *AddressList) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *AddressList) GetStaged() uint32 {
+	if x != nil {
+		return x.Staged
+	}
+	return 0
+}
+
+func (x *AddressList) GetWallets() []string {
+	if x != nil {
+		return x.Wallets
+	}
+	return nil
+}
+
 type SetWalletRescueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -19714,7 +20148,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19726,7 +20160,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19739,7 +20173,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -19786,7 +20220,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19798,7 +20232,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19811,7 +20245,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -19875,7 +20309,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19887,7 +20321,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19900,7 +20334,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -19936,7 +20370,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19948,7 +20382,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19961,7 +20395,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -19994,7 +20428,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20006,7 +20440,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20019,7 +20453,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -20038,7 +20472,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20050,7 +20484,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20063,7 +20497,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -20085,13 +20519,14 @@ type SignTransactionRequest struct {
 	Path          string                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                            // Ethereum: the sender's path in an HD wallet; empty: 0/0
 	ToPath        string                 `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum: the recipient's path, if it is one of the wallet's own addresses
 	Confirmation  *Confirmation          `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
+	Withdrawals   []*Confirmation        `protobuf:"bytes,20,rep,name=withdrawals,proto3" json:"withdrawals,omitempty"`             // one for each payment of a batch, in place of confirmation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20103,7 +20538,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20116,7 +20551,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -20182,19 +20617,28 @@ func (x *SignTransactionRequest) GetConfirmation() *Confirmation {
 	return nil
 }
 
+func (x *SignTransactionRequest) GetWithdrawals() []*Confirmation {
+	if x != nil {
+		return x.Withdrawals
+	}
+	return nil
+}
+
 // Confirmation is a second service's signature over a withdrawal. CheckTransaction returns the text that it covers.
 type Confirmation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WithdrawalId  string                 `protobuf:"bytes,1,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"` // is accepted for one nonce, or one set of Bitcoin transactions that share an input
 	IssuedAt      int64                  `protobuf:"varint,2,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`            // Unix seconds; a confirmation is valid for 24 hours
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`                           // Ed25519; or ECDSA in DER or as r and s, with SHA-256 on P-256 and SHA-384 on P-384
+	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                                         // only in withdrawals: the destination of its payment
+	Amount        string                 `protobuf:"bytes,5,opt,name=amount,proto3" json:"amount,omitempty"`                                 // only in withdrawals, where several pay one address: the amount in the asset's smallest unit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20206,7 +20650,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20219,7 +20663,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -20243,6 +20687,20 @@ func (x *Confirmation) GetSignature() []byte {
 	return nil
 }
 
+func (x *Confirmation) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Confirmation) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
 type SignTransactionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // signed, and ready to broadcast; empty for a message
@@ -20256,7 +20714,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20268,7 +20726,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20281,7 +20739,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -20325,7 +20783,7 @@ type CheckTransactionReply struct {
 	Reason           string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                                             // why it needs approval, or is refused
 	Transfer         []string               `protobuf:"bytes,3,rep,name=transfer,proto3" json:"transfer,omitempty"`                                         // the decoded transfer, as approvers would see it
 	Limits           []*LimitUse            `protobuf:"bytes,4,rep,name=limits,proto3" json:"limits,omitempty"`                                             // the limits that it counts against, as they would be afterwards
-	ConfirmationText string                 `protobuf:"bytes,5,opt,name=confirmation_text,json=confirmationText,proto3" json:"confirmation_text,omitempty"` // what the second service signs; only if the request has a withdrawal id
+	ConfirmationText string                 `protobuf:"bytes,5,opt,name=confirmation_text,json=confirmationText,proto3" json:"confirmation_text,omitempty"` // what the second service signs; only with a withdrawal id. Empty lines separate those of a batch
 	Index            uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -20333,7 +20791,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20345,7 +20803,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20358,7 +20816,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -20414,7 +20872,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20426,7 +20884,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20439,7 +20897,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -20476,7 +20934,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20488,7 +20946,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20501,7 +20959,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -20543,7 +21001,7 @@ type SignedTransaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"` // transfer, cancellation, call, safe, typed-data or message
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"` // transfer, batch, cancellation, consolidation, call, safe, typed-data or message
 	ChainId       uint64                 `protobuf:"varint,4,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
 	Id            string                 `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`       // as in SignTransactionReply
 	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`   // Ethereum only
@@ -20556,13 +21014,16 @@ type SignedTransaction struct {
 	Replaces      string                 `protobuf:"bytes,13,opt,name=replaces,proto3" json:"replaces,omitempty"` // the id of the previous transaction, of which this one is a replacement
 	Approved      bool                   `protobuf:"varint,14,opt,name=approved,proto3" json:"approved,omitempty"`
 	Rescue        bool                   `protobuf:"varint,15,opt,name=rescue,proto3" json:"rescue,omitempty"`
+	Inputs        []*WalletCoin          `protobuf:"bytes,16,rep,name=inputs,proto3" json:"inputs,omitempty"` // Bitcoin, from feature level 3, like change
+	Change        []*WalletCoin          `protobuf:"bytes,17,rep,name=change,proto3" json:"change,omitempty"`
+	Owner         string                 `protobuf:"bytes,18,opt,name=owner,proto3" json:"owner,omitempty"` // of a transferFrom: the address whose tokens are paid
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20574,7 +21035,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20587,7 +21048,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -20695,19 +21156,111 @@ func (x *SignedTransaction) GetRescue() bool {
 	return false
 }
 
+func (x *SignedTransaction) GetInputs() []*WalletCoin {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *SignedTransaction) GetChange() []*WalletCoin {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *SignedTransaction) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+// WalletCoin is an amount of the chain's own coin at one of the wallet's addresses.
+type WalletCoin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outpoint      string                 `protobuf:"bytes,1,opt,name=outpoint,proto3" json:"outpoint,omitempty"` // of an input, as TXID:INDEX
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`   // of change
+	Path          string                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`         // in an HD wallet
+	Amount        string                 `protobuf:"bytes,4,opt,name=amount,proto3" json:"amount,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalletCoin) Reset() {
+	*x = WalletCoin{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalletCoin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalletCoin) ProtoMessage() {}
+
+func (x *WalletCoin) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
+func (*WalletCoin) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+}
+
+func (x *WalletCoin) GetOutpoint() string {
+	if x != nil {
+		return x.Outpoint
+	}
+	return ""
+}
+
+func (x *WalletCoin) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *WalletCoin) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *WalletCoin) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
 type WalletPayment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Asset         string                 `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"` // a symbol; or the contract of a token that the rules do not list, whose amount is then in its smallest unit
 	Amount        string                 `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	Allowance     bool                   `protobuf:"varint,4,opt,name=allowance,proto3" json:"allowance,omitempty"` // the destination may take the amount later
+	Allowance     bool                   `protobuf:"varint,4,opt,name=allowance,proto3" json:"allowance,omitempty"`                          // the destination may take the amount later
+	Own           bool                   `protobuf:"varint,5,opt,name=own,proto3" json:"own,omitempty"`                                      // the destination is an address of the wallet
+	WithdrawalId  string                 `protobuf:"bytes,6,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"` // its own, in a batch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20719,7 +21272,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20732,7 +21285,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -20763,6 +21316,20 @@ func (x *WalletPayment) GetAllowance() bool {
 	return false
 }
 
+func (x *WalletPayment) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+func (x *WalletPayment) GetWithdrawalId() string {
+	if x != nil {
+		return x.WithdrawalId
+	}
+	return ""
+}
+
 // Allowance is an amount that a spender may take, and that the wallet has not set to zero since.
 type Allowance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -20774,13 +21341,15 @@ type Allowance struct {
 	Amount        string                 `protobuf:"bytes,6,opt,name=amount,proto3" json:"amount,omitempty"`
 	Id            string                 `protobuf:"bytes,7,opt,name=id,proto3" json:"id,omitempty"` // of the transaction or message that gave it
 	Time          *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
+	Expired       bool                   `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"` // the deadlines of its permits have passed; an ERC-2612 permit that was submitted in time outlasts them
+	Swept         bool                   `protobuf:"varint,10,opt,name=swept,proto3" json:"swept,omitempty"`    // the spender is an address of the wallet, and has taken a part
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20792,7 +21361,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20805,7 +21374,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -20864,6 +21433,20 @@ func (x *Allowance) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Allowance) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
+func (x *Allowance) GetSwept() bool {
+	if x != nil {
+		return x.Swept
+	}
+	return false
+}
+
 type Issuer struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                 // name of the issuer's key
@@ -20883,7 +21466,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20895,7 +21478,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20908,7 +21491,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *Issuer) GetName() string {
@@ -21008,7 +21591,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21020,7 +21603,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21033,7 +21616,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -21135,7 +21718,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21147,7 +21730,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21160,7 +21743,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *Template) GetName() string {
@@ -21245,7 +21828,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21257,7 +21840,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21270,7 +21853,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *Issued) GetSerial() string {
@@ -21352,7 +21935,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21364,7 +21947,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21377,7 +21960,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -21397,7 +21980,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21409,7 +21992,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21422,7 +22005,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -21449,7 +22032,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21461,7 +22044,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21474,7 +22057,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -21502,7 +22085,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21514,7 +22097,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21527,7 +22110,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -21566,7 +22149,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21578,7 +22161,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21591,7 +22174,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -21645,7 +22228,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21657,7 +22240,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21670,7 +22253,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -21692,7 +22275,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21704,7 +22287,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21717,7 +22300,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -21759,7 +22342,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21771,7 +22354,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21784,7 +22367,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -21819,7 +22402,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21831,7 +22414,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21844,7 +22427,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -21878,7 +22461,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21890,7 +22473,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21903,7 +22486,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -21930,7 +22513,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21942,7 +22525,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21955,7 +22538,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -21992,7 +22575,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22004,7 +22587,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22017,7 +22600,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -22121,7 +22704,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22133,7 +22716,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22146,7 +22729,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -22219,7 +22802,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22231,7 +22814,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22244,7 +22827,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -22302,7 +22885,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22314,7 +22897,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22327,7 +22910,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -22380,7 +22963,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22392,7 +22975,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22405,7 +22988,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -22470,7 +23053,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22482,7 +23065,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22495,7 +23078,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -22543,7 +23126,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22555,7 +23138,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22568,7 +23151,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -22599,7 +23182,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22611,7 +23194,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22624,7 +23207,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -22680,7 +23263,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22692,7 +23275,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22705,7 +23288,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -22746,7 +23329,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22758,7 +23341,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22771,7 +23354,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -22836,7 +23419,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22848,7 +23431,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22861,7 +23444,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -22896,7 +23479,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22908,7 +23491,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22921,7 +23504,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -22960,7 +23543,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22972,7 +23555,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22985,7 +23568,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *Custodian) GetName() string {
@@ -23041,7 +23624,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23053,7 +23636,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23066,7 +23649,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *RosterNode) GetId() string {
@@ -23100,7 +23683,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23112,7 +23695,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23125,7 +23708,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -23161,7 +23744,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23173,7 +23756,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23186,7 +23769,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -23281,7 +23864,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23293,7 +23876,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23306,7 +23889,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -23371,7 +23954,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23383,7 +23966,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23396,7 +23979,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -23446,7 +24029,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23458,7 +24041,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23471,7 +24054,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -23512,7 +24095,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23524,7 +24107,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23537,7 +24120,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -23573,7 +24156,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23585,7 +24168,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23598,7 +24181,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -23667,7 +24250,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23679,7 +24262,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23692,7 +24275,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -23719,7 +24302,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23731,7 +24314,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23744,7 +24327,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -23773,7 +24356,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23785,7 +24368,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23798,7 +24381,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -23841,7 +24424,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23853,7 +24436,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23866,7 +24449,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -23903,7 +24486,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23915,7 +24498,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23928,7 +24511,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -23980,7 +24563,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23992,7 +24575,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24005,7 +24588,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -24062,7 +24645,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24074,7 +24657,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24087,7 +24670,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -24130,7 +24713,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24142,7 +24725,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24155,7 +24738,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -24198,7 +24781,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24210,7 +24793,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24223,7 +24806,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -24264,7 +24847,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24276,7 +24859,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24289,7 +24872,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -24318,7 +24901,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24330,7 +24913,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24343,7 +24926,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -24385,7 +24968,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24397,7 +24980,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24410,7 +24993,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -24448,7 +25031,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24460,7 +25043,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24473,7 +25056,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -24529,7 +25112,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24541,7 +25124,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24554,7 +25137,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -24590,7 +25173,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24602,7 +25185,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24615,7 +25198,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -24658,7 +25241,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24670,7 +25253,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24683,7 +25266,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -24727,7 +25310,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24739,7 +25322,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24752,7 +25335,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -24802,7 +25385,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24814,7 +25397,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24827,7 +25410,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -24871,7 +25454,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24883,7 +25466,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24896,7 +25479,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -24944,7 +25527,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24956,7 +25539,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24969,7 +25552,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -24995,7 +25578,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25007,7 +25590,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25020,7 +25603,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -25040,7 +25623,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25052,7 +25635,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25065,7 +25648,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -25092,7 +25675,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25104,7 +25687,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25117,7 +25700,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -25161,7 +25744,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25173,7 +25756,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25186,7 +25769,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *Ceremony) GetId() string {
@@ -25335,7 +25918,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25347,7 +25930,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25360,7 +25943,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -25410,7 +25993,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25422,7 +26005,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25435,7 +26018,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -25480,7 +26063,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25492,7 +26075,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25505,7 +26088,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -25560,7 +26143,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25572,7 +26155,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25585,7 +26168,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -25615,7 +26198,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25627,7 +26210,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25640,7 +26223,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -25690,7 +26273,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25702,7 +26285,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25715,7 +26298,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -25748,7 +26331,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25760,7 +26343,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25773,7 +26356,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -25793,7 +26376,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25805,7 +26388,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25818,7 +26401,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -25844,7 +26427,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25856,7 +26439,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25869,7 +26452,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -25891,7 +26474,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25903,7 +26486,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25916,7 +26499,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -25955,7 +26538,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25967,7 +26550,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25980,7 +26563,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 type GetRostersReply struct {
@@ -25997,7 +26580,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26009,7 +26592,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26022,7 +26605,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -26069,7 +26652,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26081,7 +26664,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26094,7 +26677,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -26115,7 +26698,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26127,7 +26710,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26140,7 +26723,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -26176,7 +26759,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26188,7 +26771,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26201,7 +26784,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *SealMode) GetNode() string {
@@ -26240,7 +26823,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26252,7 +26835,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26265,7 +26848,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *NodeView) GetNode() string {
@@ -26320,7 +26903,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26332,7 +26915,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26345,7 +26928,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -26376,7 +26959,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26388,7 +26971,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26401,7 +26984,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -28150,17 +28733,21 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x8b\x02\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\x85\x03\n" +
 	"\vWalletRules\x121\n" +
 	"\x06period\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12@\n" +
 	"\tapprovers\x18\x02 \x01(\v2\".conclave.vault.v1.WalletApproversR\tapprovers\x12\x16\n" +
 	"\x06rescue\x18\x03 \x01(\tR\x06rescue\x12\x1c\n" +
 	"\taddresses\x18\x04 \x01(\rR\taddresses\x125\n" +
 	"\x06chains\x18\x05 \x03(\v2\x1d.conclave.vault.v1.ChainRulesR\x06chains\x12\x1a\n" +
-	"\bmessages\x18\x06 \x03(\tR\bmessages\"=\n" +
+	"\bmessages\x18\x06 \x03(\tR\bmessages\x12\x1d\n" +
+	"\n" +
+	"deny_lists\x18\a \x03(\tR\tdenyLists\x12.\n" +
+	"\x13stop_after_refusals\x18\b \x01(\rR\x11stopAfterRefusals\x12)\n" +
+	"\x10change_addresses\x18\t \x01(\rR\x0fchangeAddresses\"=\n" +
 	"\x0fWalletApprovers\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\x8d\x03\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\xa7\x03\n" +
 	"\n" +
 	"ChainRules\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x16\n" +
@@ -28172,7 +28759,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"typed_data\x18\a \x03(\v2 .conclave.vault.v1.TypedDataRuleR\ttypedData\x12\x14\n" +
 	"\x05safes\x18\b \x03(\tR\x05safes\x12!\n" +
-	"\fmax_calldata\x18\t \x01(\rR\vmaxCalldata\"v\n" +
+	"\fmax_calldata\x18\t \x01(\rR\vmaxCalldata\x12\x18\n" +
+	"\abatches\x18\n" +
+	" \x03(\tR\abatches\"v\n" +
 	"\bFeeRules\x12'\n" +
 	"\x0fper_transaction\x18\x01 \x01(\tR\x0eperTransaction\x12\x1d\n" +
 	"\n" +
@@ -28181,7 +28770,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vWalletToken\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
 	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x1a\n" +
-	"\bdecimals\x18\x03 \x01(\rR\bdecimals\"\xc5\x01\n" +
+	"\bdecimals\x18\x03 \x01(\rR\bdecimals\"\x80\x03\n" +
 	"\vWalletLimit\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x0e\n" +
 	"\x02to\x18\x02 \x03(\tR\x02to\x12'\n" +
@@ -28189,7 +28778,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"per_period\x18\x04 \x01(\tR\tperPeriod\x12%\n" +
 	"\x0eapproval_after\x18\x05 \x01(\tR\rapprovalAfter\x12!\n" +
-	"\fconfirmed_by\x18\x06 \x01(\tR\vconfirmedBy\"Z\n" +
+	"\fconfirmed_by\x18\x06 \x01(\tR\vconfirmedBy\x12%\n" +
+	"\x0eapproval_above\x18\a \x01(\tR\rapprovalAbove\x12)\n" +
+	"\x10without_approval\x18\b \x01(\tR\x0fwithoutApproval\x12\x1d\n" +
+	"\n" +
+	"per_client\x18\t \x01(\tR\tperClient\x12'\n" +
+	"\x0fper_destination\x18\n" +
+	" \x01(\tR\x0eperDestination\x12\x1f\n" +
+	"\vallow_lists\x18\v \x03(\tR\n" +
+	"allowLists\"Z\n" +
 	"\bCallRule\x12\x1a\n" +
 	"\bcontract\x18\x01 \x01(\tR\bcontract\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1a\n" +
@@ -28197,7 +28794,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rTypedDataRule\x12\x1a\n" +
 	"\bcontract\x18\x01 \x01(\tR\bcontract\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1a\n" +
-	"\bapproval\x18\x03 \x01(\bR\bapproval\"\xc5\x03\n" +
+	"\bapproval\x18\x03 \x01(\bR\bapproval\"\xfb\x03\n" +
 	"\x06Wallet\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\tR\x05chain\x12\x14\n" +
@@ -28214,7 +28811,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10pending_requests\x18\f \x03(\tR\x0fpendingRequests\x12\x1f\n" +
 	"\vlocked_down\x18\x14 \x01(\bR\n" +
 	"lockedDown\x127\n" +
-	"\x06rescue\x18\x1e \x01(\v2\x1f.conclave.vault.v1.WalletRescueR\x06rescue\"\xc9\x01\n" +
+	"\x06rescue\x18\x1e \x01(\v2\x1f.conclave.vault.v1.WalletRescueR\x06rescue\x12\x18\n" +
+	"\astopped\x18\x1f \x01(\bR\astopped\x12\x1a\n" +
+	"\brefusals\x18  \x01(\rR\brefusals\"\xc9\x01\n" +
 	"\bLimitUse\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x14\n" +
 	"\x05asset\x18\x02 \x01(\tR\x05asset\x12\x0e\n" +
@@ -28277,7 +28876,39 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x9c\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x8d\x02\n" +
+	"\x18ChangeAddressListRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05chain\x18\x04 \x01(\tR\x05chain\x12\x18\n" +
+	"\anetwork\x18\x05 \x01(\tR\anetwork\x12\x1c\n" +
+	"\taddresses\x18\x06 \x03(\tR\taddresses\x12\x16\n" +
+	"\x06remove\x18\a \x01(\bR\x06remove\x12\x14\n" +
+	"\x05stage\x18\b \x01(\tR\x05stage\x12\x16\n" +
+	"\x06delete\x18\t \x01(\bR\x06delete\x12\x16\n" +
+	"\x06reason\x18\n" +
+	" \x01(\tR\x06reason\"\x80\x01\n" +
+	"\x16GetAddressListsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06staged\x18\x02 \x01(\bR\x06staged\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"\xa5\x01\n" +
+	"\x11AddressListsReply\x124\n" +
+	"\x05lists\x18\x01 \x03(\v2\x1e.conclave.vault.v1.AddressListR\x05lists\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xad\x01\n" +
+	"\vAddressList\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05chain\x18\x03 \x01(\tR\x05chain\x12\x18\n" +
+	"\anetwork\x18\x04 \x01(\tR\anetwork\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\rR\x05count\x12\x16\n" +
+	"\x06staged\x18\x06 \x01(\rR\x06staged\x12\x18\n" +
+	"\awallets\x18\a \x03(\tR\awallets\"\x9c\x01\n" +
 	"\x16SetWalletRescueRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -28304,7 +28935,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x1aConfirmWalletBackupRequest\x12!\n" +
 	"\fbackup_index\x18\x01 \x01(\x04R\vbackupIndex\"0\n" +
 	"\x18ConfirmWalletBackupReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xa1\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xe4\x02\n" +
 	"\x16SignTransactionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x1d\n" +
@@ -28315,11 +28946,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04from\x18\x06 \x01(\tR\x04from\x12\x12\n" +
 	"\x04path\x18\a \x01(\tR\x04path\x12\x17\n" +
 	"\ato_path\x18\b \x01(\tR\x06toPath\x12C\n" +
-	"\fconfirmation\x18\t \x01(\v2\x1f.conclave.vault.v1.ConfirmationR\fconfirmation\"n\n" +
+	"\fconfirmation\x18\t \x01(\v2\x1f.conclave.vault.v1.ConfirmationR\fconfirmation\x12A\n" +
+	"\vwithdrawals\x18\x14 \x03(\v2\x1f.conclave.vault.v1.ConfirmationR\vwithdrawals\"\x96\x01\n" +
 	"\fConfirmation\x12#\n" +
 	"\rwithdrawal_id\x18\x01 \x01(\tR\fwithdrawalId\x12\x1b\n" +
 	"\tissued_at\x18\x02 \x01(\x03R\bissuedAt\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\fR\tsignature\"\x90\x01\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\tR\x02to\x12\x16\n" +
+	"\x06amount\x18\x05 \x01(\tR\x06amount\"\x90\x01\n" +
 	"\x14SignTransactionReply\x12 \n" +
 	"\vtransaction\x18\x01 \x01(\fR\vtransaction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
@@ -28345,7 +28979,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"allowances\x18\x03 \x03(\v2\x1c.conclave.vault.v1.AllowanceR\n" +
 	"allowances\x127\n" +
 	"\barchived\x18\x04 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\barchived\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\"\xbc\x03\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\"\xc0\x04\n" +
 	"\x11SignedTransaction\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x12\n" +
@@ -28362,12 +28996,23 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rwithdrawal_id\x18\f \x01(\tR\fwithdrawalId\x12\x1a\n" +
 	"\breplaces\x18\r \x01(\tR\breplaces\x12\x1a\n" +
 	"\bapproved\x18\x0e \x01(\bR\bapproved\x12\x16\n" +
-	"\x06rescue\x18\x0f \x01(\bR\x06rescue\"k\n" +
+	"\x06rescue\x18\x0f \x01(\bR\x06rescue\x125\n" +
+	"\x06inputs\x18\x10 \x03(\v2\x1d.conclave.vault.v1.WalletCoinR\x06inputs\x125\n" +
+	"\x06change\x18\x11 \x03(\v2\x1d.conclave.vault.v1.WalletCoinR\x06change\x12\x14\n" +
+	"\x05owner\x18\x12 \x01(\tR\x05owner\"n\n" +
+	"\n" +
+	"WalletCoin\x12\x1a\n" +
+	"\boutpoint\x18\x01 \x01(\tR\boutpoint\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\tR\x04path\x12\x16\n" +
+	"\x06amount\x18\x04 \x01(\tR\x06amount\"\xa2\x01\n" +
 	"\rWalletPayment\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x1c\n" +
-	"\tallowance\x18\x04 \x01(\bR\tallowance\"\xe0\x01\n" +
+	"\tallowance\x18\x04 \x01(\bR\tallowance\x12\x10\n" +
+	"\x03own\x18\x05 \x01(\bR\x03own\x12#\n" +
+	"\rwithdrawal_id\x18\x06 \x01(\tR\fwithdrawalId\"\x90\x02\n" +
 	"\tAllowance\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
@@ -28376,7 +29021,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\aspender\x18\x05 \x01(\tR\aspender\x12\x16\n" +
 	"\x06amount\x18\x06 \x01(\tR\x06amount\x12\x0e\n" +
 	"\x02id\x18\a \x01(\tR\x02id\x12.\n" +
-	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xac\x03\n" +
+	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\aexpired\x18\t \x01(\bR\aexpired\x12\x14\n" +
+	"\x05swept\x18\n" +
+	" \x01(\bR\x05swept\"\xac\x03\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
@@ -29025,13 +29673,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"ListIssued\x12$.conclave.vault.v1.ListIssuedRequest\x1a\".conclave.vault.v1.ListIssuedReply\".\x82\xd3\xe4\x93\x02(\x12&/api/v1/issuers/{name=**}:certificates\x12\x83\x01\n" +
 	"\fRevokeIssued\x12&.conclave.vault.v1.RevokeIssuedRequest\x1a\x1e.conclave.vault.v1.IssuedReply\"+\x82\xd3\xe4\x93\x02%:\x01*\" /api/v1/issuers/{name=**}:revoke\x12\x89\x01\n" +
-	"\fGetPublished\x12&.conclave.vault.v1.GetPublishedRequest\x1a$.conclave.vault.v1.GetPublishedReply\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/issuers/{name=**}:published2\xf1\v\n" +
+	"\fGetPublished\x12&.conclave.vault.v1.GetPublishedRequest\x1a$.conclave.vault.v1.GetPublishedReply\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/issuers/{name=**}:published2\xfe\r\n" +
 	"\aWallets\x12r\n" +
 	"\fCreateWallet\x12&.conclave.vault.v1.CreateWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\"\x1a\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/api/v1/wallets\x12s\n" +
 	"\tGetWallet\x12#.conclave.vault.v1.GetWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/wallets/{name=**}\x12r\n" +
 	"\vListWallets\x12%.conclave.vault.v1.ListWalletsRequest\x1a#.conclave.vault.v1.ListWalletsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/wallets\x12\x90\x01\n" +
 	"\x10GetWalletAddress\x12*.conclave.vault.v1.GetWalletAddressRequest\x1a%.conclave.vault.v1.WalletAddressReply\")\x82\xd3\xe4\x93\x02#\x12!/api/v1/wallets/{name=**}:address\x12\x89\x01\n" +
-	"\x0eSetWalletRules\x12(.conclave.vault.v1.SetWalletRulesRequest\x1a\x1e.conclave.vault.v1.WalletReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/wallets/{name=**}:setRules\x12\x86\x01\n" +
+	"\x0eSetWalletRules\x12(.conclave.vault.v1.SetWalletRulesRequest\x1a\x1e.conclave.vault.v1.WalletReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/wallets/{name=**}:setRules\x12\x87\x01\n" +
+	"\x11ChangeAddressList\x12+.conclave.vault.v1.ChangeAddressListRequest\x1a$.conclave.vault.v1.AddressListsReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/addressLists\x12\x80\x01\n" +
+	"\x0fGetAddressLists\x12).conclave.vault.v1.GetAddressListsRequest\x1a$.conclave.vault.v1.AddressListsReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/addressLists\x12\x86\x01\n" +
 	"\rReleaseWallet\x12'.conclave.vault.v1.ReleaseWalletRequest\x1a\x1e.conclave.vault.v1.WalletReply\",\x82\xd3\xe4\x93\x02&:\x01*\"!/api/v1/wallets/{name=**}:release\x12\x8c\x01\n" +
 	"\x0fSetWalletRescue\x12).conclave.vault.v1.SetWalletRescueRequest\x1a\x1e.conclave.vault.v1.WalletReply\".\x82\xd3\xe4\x93\x02(:\x01*\"#/api/v1/wallets/{name=**}:setRescue\x12\x9b\x01\n" +
 	"\x13ConfirmWalletBackup\x12-.conclave.vault.v1.ConfirmWalletBackupRequest\x1a+.conclave.vault.v1.ConfirmWalletBackupReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/wallets:confirmBackup\x12\x90\x01\n" +
@@ -29089,7 +29739,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 344)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 349)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -29337,202 +29987,207 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*WalletAddressReply)(nil),          // 243: conclave.vault.v1.WalletAddressReply
 	(*SetWalletRulesRequest)(nil),       // 244: conclave.vault.v1.SetWalletRulesRequest
 	(*ReleaseWalletRequest)(nil),        // 245: conclave.vault.v1.ReleaseWalletRequest
-	(*SetWalletRescueRequest)(nil),      // 246: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 247: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 248: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 249: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 250: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 251: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 252: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 253: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 254: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 255: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 256: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 257: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 258: conclave.vault.v1.SignedTransaction
-	(*WalletPayment)(nil),               // 259: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 260: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 261: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 262: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 263: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 264: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 265: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 266: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 267: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 268: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 269: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 270: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 271: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 272: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 273: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 274: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 275: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 276: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 277: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 278: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 279: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 280: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 281: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 282: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 283: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 284: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 285: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 286: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 287: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 288: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 289: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 290: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 291: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 292: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 293: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 294: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 295: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 296: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 297: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 298: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 299: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 300: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 301: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 302: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 303: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 304: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 305: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 306: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 307: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 308: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 309: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 310: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 311: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 312: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 313: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 314: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 315: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 316: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 317: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 318: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 319: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 320: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 321: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 322: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 323: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 324: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 325: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 326: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 327: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 328: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 329: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 330: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 331: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 332: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 333: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 334: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 335: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 336: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 337: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 338: conclave.vault.v1.Master
-	nil,                                 // 339: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 340: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 341: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 342: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 343: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 344: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 345: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 346: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 347: google.protobuf.Duration
+	(*ChangeAddressListRequest)(nil),    // 246: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 247: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 248: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 249: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 250: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 251: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 252: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 253: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 254: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 255: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 256: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 257: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 258: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 259: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 260: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 261: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 262: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 263: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 264: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 265: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 266: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 267: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 268: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 269: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 270: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 271: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 272: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 273: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 274: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 275: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 276: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 277: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 278: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 279: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 280: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 281: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 282: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 283: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 284: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 285: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 286: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 287: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 288: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 289: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 290: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 291: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 292: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 293: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 294: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 295: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 296: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 297: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 298: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 299: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 300: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 301: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 302: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 303: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 304: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 305: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 306: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 307: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 308: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 309: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 310: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 311: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 312: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 313: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 314: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 315: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 316: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 317: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 318: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 319: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 320: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 321: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 322: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 323: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 324: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 325: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 326: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 327: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 328: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 329: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 330: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 331: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 332: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 333: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 334: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 335: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 336: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 337: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 338: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 339: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 340: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 341: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 342: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 343: conclave.vault.v1.Master
+	nil,                                 // 344: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 345: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 346: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 347: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 348: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 349: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 350: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 351: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 352: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	346, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	351, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	347, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	346, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	352, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	351, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	347, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	352, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	40,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	346, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	346, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	346, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	346, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	351, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	351, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	351, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
 	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	346, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	351, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	40,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	346, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	346, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	351, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	351, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	346, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	347, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	347, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	351, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	352, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	352, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	346, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	347, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	351, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	352, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	346, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	347, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	351, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	352, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	52,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	40,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	339, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	344, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	40,  // 45: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	39,  // 46: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 47: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	346, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	351, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	41,  // 49: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	63,  // 50: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	33,  // 51: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	43,  // 52: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	346, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	347, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	346, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	351, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	352, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	351, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	16,  // 56: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	346, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	346, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	346, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	346, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	346, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	346, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	346, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	346, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	346, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	351, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	351, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	351, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	351, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	351, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	351, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	351, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	351, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	351, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	48,  // 66: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	346, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	346, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	346, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	346, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	347, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	351, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	351, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	351, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	351, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	352, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	42,  // 72: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	44,  // 73: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	346, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	346, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	351, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	351, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	42,  // 76: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	346, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	346, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	351, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	351, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	49,  // 79: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	346, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	347, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	347, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	347, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	351, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	352, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	352, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	352, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	51,  // 84: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	347, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	352, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	52,  // 86: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	347, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	346, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	347, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	347, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	347, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	352, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	351, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	352, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	352, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	352, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	50,  // 92: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	50,  // 93: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	50,  // 94: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -29541,7 +30196,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	62,  // 97: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	62,  // 98: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	64,  // 99: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	346, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	351, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	69,  // 101: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	70,  // 102: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	72,  // 103: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -29567,127 +30222,127 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	92,  // 123: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	94,  // 124: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	96,  // 125: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	340, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	341, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	345, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	346, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	79,  // 128: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	342, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	347, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	79,  // 130: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	343, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	348, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	79,  // 132: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	344, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	349, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	79,  // 134: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	102, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	346, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	346, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	296, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	300, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	351, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	351, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	301, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	305, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	64,  // 140: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	99,  // 141: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	347, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	347, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	347, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	346, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	352, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	352, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	352, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	351, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	100, // 146: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	346, // 147: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	351, // 147: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
 	104, // 148: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	347, // 149: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	346, // 150: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	352, // 149: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	351, // 150: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
 	103, // 151: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	347, // 152: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	346, // 153: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	347, // 154: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	346, // 155: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	346, // 156: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	352, // 152: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	351, // 153: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	352, // 154: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	351, // 155: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	351, // 156: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	111, // 157: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	346, // 158: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	351, // 158: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	113, // 159: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	112, // 160: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	347, // 161: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	346, // 162: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	347, // 163: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	352, // 161: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	351, // 162: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	352, // 163: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	131, // 164: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	346, // 165: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	351, // 165: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	131, // 166: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	347, // 167: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	347, // 168: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	352, // 167: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	352, // 168: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	130, // 169: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	130, // 170: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	346, // 171: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	346, // 172: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	346, // 173: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	347, // 174: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	346, // 175: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	346, // 176: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	346, // 177: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	347, // 178: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	351, // 171: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	351, // 172: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	351, // 173: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	352, // 174: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	351, // 175: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	351, // 176: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	351, // 177: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	352, // 178: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	133, // 179: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	187, // 180: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	346, // 181: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	351, // 181: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	132, // 182: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	132, // 183: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 184: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 185: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	347, // 186: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	346, // 187: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	346, // 188: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	346, // 189: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	352, // 186: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	351, // 187: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	351, // 188: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	351, // 189: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	144, // 190: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	144, // 191: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	346, // 192: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	351, // 192: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	144, // 193: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	148, // 194: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	347, // 195: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	352, // 195: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	155, // 196: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	346, // 197: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	345, // 198: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	351, // 197: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	350, // 198: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	160, // 199: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	346, // 200: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	351, // 200: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	145, // 201: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	58,  // 202: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	32,  // 203: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	169, // 204: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	52,  // 205: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	215, // 206: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	346, // 207: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	351, // 207: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	165, // 208: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	169, // 209: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	215, // 210: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	160, // 211: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	168, // 212: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	346, // 213: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	351, // 213: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	52,  // 214: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	173, // 215: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	178, // 216: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	178, // 217: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	346, // 218: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	351, // 218: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	179, // 219: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	180, // 220: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	346, // 221: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	346, // 222: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	351, // 221: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	351, // 222: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	186, // 223: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	346, // 224: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	351, // 224: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 225: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	346, // 226: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	351, // 226: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	130, // 227: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	194, // 228: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	346, // 229: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	346, // 230: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	351, // 229: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	351, // 230: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	130, // 231: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	346, // 232: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	351, // 232: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	209, // 233: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	206, // 234: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	346, // 235: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	346, // 236: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	351, // 235: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	351, // 236: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	209, // 237: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	206, // 238: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	346, // 239: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	351, // 239: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	212, // 240: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	346, // 241: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	346, // 242: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	351, // 241: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	351, // 242: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	216, // 243: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	215, // 244: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	346, // 245: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	346, // 246: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	351, // 245: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	351, // 246: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	219, // 247: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	206, // 248: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	206, // 249: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -29695,7 +30350,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	226, // 251: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	221, // 252: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	226, // 253: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	347, // 254: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	352, // 254: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
 	228, // 255: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
 	229, // 256: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
 	230, // 257: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
@@ -29705,408 +30360,416 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	234, // 261: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
 	227, // 262: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
 	236, // 263: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	247, // 264: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	251, // 264: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
 	227, // 265: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
 	2,   // 266: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
 	235, // 267: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
 	235, // 268: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
 	227, // 269: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	247, // 270: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	347, // 271: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	248, // 272: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	249, // 273: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	346, // 274: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	253, // 275: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	236, // 276: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	258, // 277: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	260, // 278: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	206, // 279: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	346, // 280: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	259, // 281: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	346, // 282: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	262, // 283: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	263, // 284: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	346, // 285: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	346, // 286: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 287: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	347, // 288: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	347, // 289: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	346, // 290: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	346, // 291: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	346, // 292: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	261, // 293: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	261, // 294: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	276, // 295: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	263, // 296: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 297: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 298: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	347, // 299: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	347, // 300: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	347, // 301: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	347, // 302: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	346, // 303: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	264, // 304: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	347, // 305: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	264, // 306: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	288, // 307: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	289, // 308: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	290, // 309: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	347, // 310: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	288, // 311: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	347, // 312: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	296, // 313: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	346, // 314: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	346, // 315: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	288, // 316: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	347, // 317: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	306, // 318: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	309, // 319: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	320, // 320: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	291, // 321: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	347, // 322: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	131, // 323: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	290, // 324: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	320, // 325: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	320, // 326: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	346, // 327: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	346, // 328: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	346, // 329: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	291, // 330: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	321, // 331: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	322, // 332: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	323, // 333: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	325, // 334: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	315, // 335: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	346, // 336: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	324, // 337: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	346, // 338: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	326, // 339: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	326, // 340: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	291, // 341: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	338, // 342: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	289, // 343: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	336, // 344: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	335, // 345: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	337, // 346: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	289, // 347: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	296, // 348: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	300, // 349: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	346, // 350: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 351: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 352: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	36,  // 353: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 354: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 355: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 356: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	34,  // 357: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	34,  // 358: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	65,  // 359: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	45,  // 360: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	46,  // 361: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	31,  // 362: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	32,  // 363: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 364: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 365: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 366: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	26,  // 367: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	28,  // 368: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	30,  // 369: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	53,  // 370: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	54,  // 371: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	56,  // 372: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	58,  // 373: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	59,  // 374: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	60,  // 375: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	72,  // 376: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	74,  // 377: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	76,  // 378: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	78,  // 379: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	80,  // 380: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	82,  // 381: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	86,  // 382: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	84,  // 383: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	91,  // 384: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	88,  // 385: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	89,  // 386: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	93,  // 387: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	95,  // 388: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 389: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	67,  // 390: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 391: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 392: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 393: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 394: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	23,  // 395: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	24,  // 396: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	24,  // 397: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	97,  // 398: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	101, // 399: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	109, // 400: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	114, // 401: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	116, // 402: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	121, // 403: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	122, // 404: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	124, // 405: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	125, // 406: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	126, // 407: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	128, // 408: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	134, // 409: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	135, // 410: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	136, // 411: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	137, // 412: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	118, // 413: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	119, // 414: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	143, // 415: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	139, // 416: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	105, // 417: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	141, // 418: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	107, // 419: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	145, // 420: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	146, // 421: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	146, // 422: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	150, // 423: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	151, // 424: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	152, // 425: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	153, // 426: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	156, // 427: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	158, // 428: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	161, // 429: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	163, // 430: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	166, // 431: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	170, // 432: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	171, // 433: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	174, // 434: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	176, // 435: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	181, // 436: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	182, // 437: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	183, // 438: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	183, // 439: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	184, // 440: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	188, // 441: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	196, // 442: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	190, // 443: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	197, // 444: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	192, // 445: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	199, // 446: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	195, // 447: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	201, // 448: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	203, // 449: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	265, // 450: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	267, // 451: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	271, // 452: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	269, // 453: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	272, // 454: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	273, // 455: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	274, // 456: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	276, // 457: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	277, // 458: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	278, // 459: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	279, // 460: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	282, // 461: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	283, // 462: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	285, // 463: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	286, // 464: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	237, // 465: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	239, // 466: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	240, // 467: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	242, // 468: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	244, // 469: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	245, // 470: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	246, // 471: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	250, // 472: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	252, // 473: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	252, // 474: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	256, // 475: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	207, // 476: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	210, // 477: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	217, // 478: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	220, // 479: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	222, // 480: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	224, // 481: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	204, // 482: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	213, // 483: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	327, // 484: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	329, // 485: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	301, // 486: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	302, // 487: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	303, // 488: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	304, // 489: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	305, // 490: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	307, // 491: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	310, // 492: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	311, // 493: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	312, // 494: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	313, // 495: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	314, // 496: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	292, // 497: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	293, // 498: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	294, // 499: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	299, // 500: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	316, // 501: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	317, // 502: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	297, // 503: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	331, // 504: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	333, // 505: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	38,  // 506: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 507: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	37,  // 508: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 509: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	208, // 510: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	38,  // 511: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 512: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	35,  // 513: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	66,  // 514: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	38,  // 515: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	47,  // 516: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	38,  // 517: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 518: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 519: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	38,  // 520: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 521: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	27,  // 522: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	29,  // 523: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	47,  // 524: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	55,  // 525: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 526: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	57,  // 527: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	55,  // 528: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	47,  // 529: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	61,  // 530: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	73,  // 531: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	75,  // 532: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	77,  // 533: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	75,  // 534: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	81,  // 535: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	83,  // 536: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	87,  // 537: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	85,  // 538: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	92,  // 539: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	90,  // 540: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	90,  // 541: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	94,  // 542: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	96,  // 543: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 544: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	68,  // 545: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 546: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 547: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 548: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 549: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 550: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 551: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 552: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	98,  // 553: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	47,  // 554: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	110, // 555: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	115, // 556: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	117, // 557: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	47,  // 558: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	123, // 559: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	127, // 560: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	127, // 561: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	127, // 562: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	129, // 563: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	47,  // 564: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 565: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 566: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	138, // 567: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	120, // 568: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	120, // 569: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	47,  // 570: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	140, // 571: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	106, // 572: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	142, // 573: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	108, // 574: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	147, // 575: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	147, // 576: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	149, // 577: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	47,  // 578: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 579: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 580: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	154, // 581: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	157, // 582: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	159, // 583: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	162, // 584: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	164, // 585: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	167, // 586: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	47,  // 587: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	172, // 588: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	175, // 589: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	177, // 590: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	177, // 591: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	177, // 592: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	47,  // 593: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	47,  // 594: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	185, // 595: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	189, // 596: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	198, // 597: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	191, // 598: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	198, // 599: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	193, // 600: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	200, // 601: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	47,  // 602: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	202, // 603: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	47,  // 604: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	266, // 605: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	268, // 606: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	266, // 607: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	270, // 608: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	266, // 609: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	266, // 610: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	275, // 611: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	281, // 612: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	281, // 613: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	281, // 614: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	280, // 615: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	281, // 616: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	284, // 617: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	281, // 618: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	287, // 619: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	238, // 620: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	238, // 621: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	241, // 622: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	243, // 623: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	238, // 624: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	238, // 625: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	238, // 626: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	251, // 627: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	254, // 628: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	255, // 629: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	257, // 630: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	208, // 631: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	211, // 632: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	218, // 633: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	221, // 634: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	223, // 635: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	225, // 636: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	205, // 637: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	214, // 638: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	328, // 639: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	330, // 640: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	319, // 641: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 642: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 643: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 644: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 645: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	308, // 646: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	319, // 647: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 648: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 649: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 650: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 651: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 652: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	319, // 653: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	295, // 654: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	332, // 655: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	319, // 656: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	318, // 657: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	298, // 658: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	332, // 659: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	334, // 660: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	506, // [506:661] is the sub-list for method output_type
-	351, // [351:506] is the sub-list for method input_type
-	351, // [351:351] is the sub-list for extension type_name
-	351, // [351:351] is the sub-list for extension extendee
-	0,   // [0:351] is the sub-list for field type_name
+	249, // 270: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	251, // 271: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	352, // 272: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	252, // 273: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	253, // 274: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	351, // 275: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	257, // 276: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	257, // 277: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	236, // 278: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	262, // 279: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	265, // 280: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	206, // 281: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	351, // 282: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	264, // 283: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	263, // 284: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	263, // 285: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	351, // 286: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	267, // 287: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	268, // 288: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	351, // 289: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	351, // 290: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 291: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	352, // 292: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	352, // 293: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	351, // 294: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	351, // 295: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	351, // 296: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	266, // 297: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	266, // 298: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	281, // 299: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	268, // 300: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 301: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 302: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	352, // 303: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	352, // 304: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	352, // 305: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	352, // 306: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	351, // 307: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	269, // 308: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	352, // 309: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	269, // 310: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	293, // 311: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	294, // 312: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	295, // 313: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	352, // 314: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	293, // 315: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	352, // 316: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	301, // 317: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	351, // 318: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	351, // 319: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	293, // 320: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	352, // 321: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	311, // 322: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	314, // 323: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	325, // 324: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	296, // 325: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	352, // 326: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	131, // 327: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	295, // 328: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	325, // 329: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	325, // 330: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	351, // 331: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	351, // 332: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	351, // 333: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	296, // 334: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	326, // 335: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	327, // 336: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	328, // 337: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	330, // 338: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	320, // 339: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	351, // 340: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	329, // 341: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	351, // 342: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	331, // 343: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	331, // 344: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	296, // 345: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	343, // 346: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	294, // 347: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	341, // 348: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	340, // 349: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	342, // 350: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	294, // 351: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	301, // 352: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	305, // 353: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	351, // 354: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 355: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 356: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	36,  // 357: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 358: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 359: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 360: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 361: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 362: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	65,  // 363: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	45,  // 364: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	46,  // 365: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 366: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 367: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 368: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 369: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 370: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 371: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 372: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 373: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	53,  // 374: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	54,  // 375: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	56,  // 376: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	58,  // 377: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	59,  // 378: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	60,  // 379: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	72,  // 380: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	74,  // 381: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	76,  // 382: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	78,  // 383: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	80,  // 384: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	82,  // 385: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	86,  // 386: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 387: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	91,  // 388: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 389: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	89,  // 390: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	93,  // 391: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	95,  // 392: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 393: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	67,  // 394: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 395: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 396: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 397: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 398: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 399: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 400: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 401: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	97,  // 402: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	101, // 403: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	109, // 404: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	114, // 405: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	116, // 406: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	121, // 407: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	122, // 408: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	124, // 409: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	125, // 410: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	126, // 411: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	128, // 412: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	134, // 413: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	135, // 414: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	136, // 415: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	137, // 416: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	118, // 417: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	119, // 418: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	143, // 419: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	139, // 420: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	105, // 421: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	141, // 422: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	107, // 423: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	145, // 424: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	146, // 425: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	146, // 426: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	150, // 427: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	151, // 428: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	152, // 429: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	153, // 430: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	156, // 431: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	158, // 432: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	161, // 433: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	163, // 434: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	166, // 435: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	170, // 436: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	171, // 437: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	174, // 438: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	176, // 439: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	181, // 440: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	182, // 441: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	183, // 442: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	183, // 443: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	184, // 444: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	188, // 445: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	196, // 446: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	190, // 447: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	197, // 448: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	192, // 449: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	199, // 450: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	195, // 451: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	201, // 452: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	203, // 453: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	270, // 454: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	272, // 455: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	276, // 456: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	274, // 457: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	277, // 458: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	278, // 459: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	279, // 460: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	281, // 461: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	282, // 462: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	283, // 463: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	284, // 464: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	287, // 465: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	288, // 466: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	290, // 467: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	291, // 468: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	237, // 469: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	239, // 470: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	240, // 471: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	242, // 472: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	244, // 473: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	246, // 474: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	247, // 475: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	245, // 476: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	250, // 477: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	254, // 478: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	256, // 479: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	256, // 480: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	260, // 481: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	207, // 482: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	210, // 483: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	217, // 484: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	220, // 485: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	222, // 486: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	224, // 487: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	204, // 488: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	213, // 489: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	332, // 490: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	334, // 491: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	306, // 492: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	307, // 493: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	308, // 494: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	309, // 495: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	310, // 496: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	312, // 497: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	315, // 498: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	316, // 499: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	317, // 500: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	318, // 501: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	319, // 502: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	297, // 503: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	298, // 504: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	299, // 505: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	304, // 506: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	321, // 507: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	322, // 508: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	302, // 509: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	336, // 510: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	338, // 511: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	38,  // 512: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 513: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	37,  // 514: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 515: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	208, // 516: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	38,  // 517: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 518: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 519: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	66,  // 520: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	38,  // 521: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	47,  // 522: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	38,  // 523: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 524: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 525: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	38,  // 526: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 527: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 528: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 529: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	47,  // 530: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	55,  // 531: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 532: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	57,  // 533: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	55,  // 534: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	47,  // 535: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	61,  // 536: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	73,  // 537: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	75,  // 538: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	77,  // 539: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	75,  // 540: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	81,  // 541: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	83,  // 542: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	87,  // 543: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 544: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	92,  // 545: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	90,  // 546: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	90,  // 547: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	94,  // 548: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	96,  // 549: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 550: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	68,  // 551: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 552: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 553: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 554: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 555: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 556: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 557: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 558: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	98,  // 559: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	47,  // 560: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	110, // 561: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	115, // 562: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	117, // 563: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	47,  // 564: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	123, // 565: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	127, // 566: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 567: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 568: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	129, // 569: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	47,  // 570: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 571: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 572: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	138, // 573: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	120, // 574: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	120, // 575: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	47,  // 576: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	140, // 577: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	106, // 578: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	142, // 579: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	108, // 580: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	147, // 581: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	147, // 582: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	149, // 583: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	47,  // 584: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 585: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 586: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	154, // 587: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	157, // 588: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	159, // 589: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	162, // 590: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	164, // 591: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	167, // 592: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	47,  // 593: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	172, // 594: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	175, // 595: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	177, // 596: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 597: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 598: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	47,  // 599: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	47,  // 600: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	185, // 601: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	189, // 602: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	198, // 603: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	191, // 604: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	198, // 605: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	193, // 606: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	200, // 607: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	47,  // 608: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	202, // 609: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	47,  // 610: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	271, // 611: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	273, // 612: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	271, // 613: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	275, // 614: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	271, // 615: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	271, // 616: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	280, // 617: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	286, // 618: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	286, // 619: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	286, // 620: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	285, // 621: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	286, // 622: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	289, // 623: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	286, // 624: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	292, // 625: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	238, // 626: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	238, // 627: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	241, // 628: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	243, // 629: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	238, // 630: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	248, // 631: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	248, // 632: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	238, // 633: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	238, // 634: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	255, // 635: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	258, // 636: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	259, // 637: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	261, // 638: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	208, // 639: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	211, // 640: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	218, // 641: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	221, // 642: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	223, // 643: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	225, // 644: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	205, // 645: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	214, // 646: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	333, // 647: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	335, // 648: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	324, // 649: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 650: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 651: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 652: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 653: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	313, // 654: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	324, // 655: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 656: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 657: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 658: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 659: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 660: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	324, // 661: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	300, // 662: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	337, // 663: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	324, // 664: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	323, // 665: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	303, // 666: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	337, // 667: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	339, // 668: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	512, // [512:669] is the sub-list for method output_type
+	355, // [355:512] is the sub-list for method input_type
+	355, // [355:355] is the sub-list for extension type_name
+	355, // [355:355] is the sub-list for extension extendee
+	0,   // [0:355] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -30152,15 +30815,15 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[260].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[269].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[265].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[274].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   344,
+			NumMessages:   349,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

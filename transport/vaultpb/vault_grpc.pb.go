@@ -5297,6 +5297,8 @@ const (
 	Wallets_ListWallets_FullMethodName         = "/conclave.vault.v1.Wallets/ListWallets"
 	Wallets_GetWalletAddress_FullMethodName    = "/conclave.vault.v1.Wallets/GetWalletAddress"
 	Wallets_SetWalletRules_FullMethodName      = "/conclave.vault.v1.Wallets/SetWalletRules"
+	Wallets_ChangeAddressList_FullMethodName   = "/conclave.vault.v1.Wallets/ChangeAddressList"
+	Wallets_GetAddressLists_FullMethodName     = "/conclave.vault.v1.Wallets/GetAddressLists"
 	Wallets_ReleaseWallet_FullMethodName       = "/conclave.vault.v1.Wallets/ReleaseWallet"
 	Wallets_SetWalletRescue_FullMethodName     = "/conclave.vault.v1.Wallets/SetWalletRescue"
 	Wallets_ConfirmWalletBackup_FullMethodName = "/conclave.vault.v1.Wallets/ConfirmWalletBackup"
@@ -5322,7 +5324,12 @@ type WalletsClient interface {
 	// SetWalletRules replaces a wallet's rules. Rules that are not provably tighter need the wallet's approvers. When the call returns, no
 	// node signs under the old rules.
 	SetWalletRules(ctx context.Context, in *SetWalletRulesRequest, opts ...grpc.CallOption) (*WalletReply, error)
-	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+	// ChangeAddressList creates, changes or deletes a list that wallets' rules can name. Adding to an allow list, or removing from a deny
+	// list, needs the approvers of every wallet that uses it. After any other change, no node signs what only the earlier list allowed.
+	ChangeAddressList(ctx context.Context, in *ChangeAddressListRequest, opts ...grpc.CallOption) (*AddressListsReply, error)
+	// GetAddressLists returns the address lists that the caller may see, or one list with a page of its addresses.
+	GetAddressLists(ctx context.Context, in *GetAddressListsRequest, opts ...grpc.CallOption) (*AddressListsReply, error)
+	// ReleaseWallet lets a wallet sign again after a restore, a recovery or a stop. It needs the wallet's approvers.
 	ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
 	// returns, no node signs under an earlier rescue. It needs feature level 3.
@@ -5392,6 +5399,26 @@ func (c *walletsClient) SetWalletRules(ctx context.Context, in *SetWalletRulesRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WalletReply)
 	err := c.cc.Invoke(ctx, Wallets_SetWalletRules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) ChangeAddressList(ctx context.Context, in *ChangeAddressListRequest, opts ...grpc.CallOption) (*AddressListsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddressListsReply)
+	err := c.cc.Invoke(ctx, Wallets_ChangeAddressList_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *walletsClient) GetAddressLists(ctx context.Context, in *GetAddressListsRequest, opts ...grpc.CallOption) (*AddressListsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddressListsReply)
+	err := c.cc.Invoke(ctx, Wallets_GetAddressLists_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -5475,7 +5502,12 @@ type WalletsServer interface {
 	// SetWalletRules replaces a wallet's rules. Rules that are not provably tighter need the wallet's approvers. When the call returns, no
 	// node signs under the old rules.
 	SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error)
-	// ReleaseWallet lets a wallet sign again after a restore or a recovery. It needs the wallet's approvers.
+	// ChangeAddressList creates, changes or deletes a list that wallets' rules can name. Adding to an allow list, or removing from a deny
+	// list, needs the approvers of every wallet that uses it. After any other change, no node signs what only the earlier list allowed.
+	ChangeAddressList(context.Context, *ChangeAddressListRequest) (*AddressListsReply, error)
+	// GetAddressLists returns the address lists that the caller may see, or one list with a page of its addresses.
+	GetAddressLists(context.Context, *GetAddressListsRequest) (*AddressListsReply, error)
+	// ReleaseWallet lets a wallet sign again after a restore, a recovery or a stop. It needs the wallet's approvers.
 	ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error)
 	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
 	// returns, no node signs under an earlier rescue. It needs feature level 3.
@@ -5515,6 +5547,12 @@ func (UnimplementedWalletsServer) GetWalletAddress(context.Context, *GetWalletAd
 }
 func (UnimplementedWalletsServer) SetWalletRules(context.Context, *SetWalletRulesRequest) (*WalletReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetWalletRules not implemented")
+}
+func (UnimplementedWalletsServer) ChangeAddressList(context.Context, *ChangeAddressListRequest) (*AddressListsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeAddressList not implemented")
+}
+func (UnimplementedWalletsServer) GetAddressLists(context.Context, *GetAddressListsRequest) (*AddressListsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetAddressLists not implemented")
 }
 func (UnimplementedWalletsServer) ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseWallet not implemented")
@@ -5641,6 +5679,42 @@ func _Wallets_SetWalletRules_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(WalletsServer).SetWalletRules(ctx, req.(*SetWalletRulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_ChangeAddressList_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeAddressListRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).ChangeAddressList(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_ChangeAddressList_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).ChangeAddressList(ctx, req.(*ChangeAddressListRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Wallets_GetAddressLists_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetAddressListsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WalletsServer).GetAddressLists(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Wallets_GetAddressLists_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WalletsServer).GetAddressLists(ctx, req.(*GetAddressListsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -5779,6 +5853,14 @@ var Wallets_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetWalletRules",
 			Handler:    _Wallets_SetWalletRules_Handler,
+		},
+		{
+			MethodName: "ChangeAddressList",
+			Handler:    _Wallets_ChangeAddressList_Handler,
+		},
+		{
+			MethodName: "GetAddressLists",
+			Handler:    _Wallets_GetAddressLists_Handler,
 		},
 		{
 			MethodName: "ReleaseWallet",

@@ -17,7 +17,7 @@ func (r Request) outdated(s *fsm.State) error {
 	if r.Rules == 0 {
 		return nil
 	}
-	if w := s.Wallets().Of(r.Name); w == nil || w.Revision != r.Rules {
+	if w := s.Wallets().Of(r.Name); w == nil || w.Decided() != r.Rules {
 		return fmt.Errorf("%w: %w", ErrUnavailable, ErrRulesChanged)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 type account struct {
 	chain.Account
 	family fsm.Family
+	parse  func(address string) (string, error)
 }
 
 func newAccount(a fsm.Account, publicKey []byte, addresses uint32) (account, error) {
@@ -17,7 +18,8 @@ func newAccount(a fsm.Account, publicKey []byte, addresses uint32) (account, err
 		return account{}, err
 	}
 	opened, err := c.Open(a, publicKey, addresses)
-	return account{opened, a.Chain}, explained(err)
+	parse := func(address string) (string, error) { return c.ParseAddress(a.Network, address) }
+	return account{opened, a.Chain, parse}, explained(err)
 }
 
 func (a account) address(path string) (Address, error) {

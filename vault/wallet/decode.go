@@ -58,7 +58,10 @@ func (a account) decode(name fsm.KeyName, r Request) (chain.Decoded, error) {
 		d.Command.Consumes = []string{digestOf(d.Inputs)}
 	}
 	d.Command.Name, d.Command.Transfer.Withdrawal, d.Command.Confirmation = name, r.Withdrawal, r.Confirmation
-	return d, explained(err)
+	if err != nil {
+		return chain.Decoded{}, explained(err)
+	}
+	return d, a.assign(&d.Command, r.Withdrawals)
 }
 
 // digestOf is equal for two requests only if the same keys sign the same bytes.

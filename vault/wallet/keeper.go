@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -50,6 +51,29 @@ func (w Wallet) Warnings() (all []string) {
 	}
 	if state := w.Key.PrimaryVersion().State; state != fsm.StateActive {
 		all = append(all, fmt.Sprintf("wallet %s is %s: do not pay to it", w.Key.Name, state))
+	}
+	return all
+}
+
+// shortPeriod is the least that is not taken for a mistake.
+const shortPeriod = time.Hour
+
+// Cautions are the Warnings, and what those who run the wallet must know.
+func (w Wallet) Cautions() []string {
+	all := w.Warnings()
+	if w.Stopped {
+		all = append(all, w.WhyStopped())
+	}
+	if period := w.Rules.Period; period < shortPeriod {
+		n, unit := period.Seconds(), "second"
+		if period%time.Minute == 0 {
+			n, unit = period.Minutes(), "minute"
+		}
+		if n != 1 {
+			unit += "s"
+		}
+		all = append(all, fmt.Sprintf("the period of wallet %s is %g %s, so it can spend each limit %d times a day. "+
+			"In a period, m means minutes: write a month as 30d", w.Key.Name, n, unit, 24*time.Hour/period))
 	}
 	return all
 }

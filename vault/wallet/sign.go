@@ -40,11 +40,12 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err := explained(r.Check()); err != nil {
 		return j, err
 	}
-	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Revision}
+	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Decided()}
 	a, err := k.account(w)
 	if err != nil {
 		return j, err
 	}
+	r.Rules = &w.Rules
 	if j.Decoded, err = a.decode(name, r); err != nil {
 		return j, err
 	}
@@ -109,10 +110,7 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 		var j job
 		j, err = k.admit(ctx, c, r)
 		if k.noteSender(ctx, r, j); err != nil {
-			if refused, is := errors.AsType[*control.Refused](err); is && j.use.Name != "" && refused.Code != fsm.CodeInvalid {
-				k.guard.RecordRefusal(ctx, j.use, err)
-			}
-			return Signed{}, err
+			return Signed{}, k.refused(ctx, j, r, err)
 		}
 		if signed, err = k.sign(ctx, j); !errors.Is(err, guard.ErrRulesChanged) {
 			break
@@ -187,9 +185,8 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 	if err != nil {
 		return Explanation{}, err
 	}
-	e := Explanation{Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied()}
-	if r.Withdrawal != "" {
-		e.ConfirmationText = j.Command.Transfer.ConfirmationText(s.ClusterID(), j.use.Name, r.Confirmation.IssuedAt)
-	}
-	return e, nil
+	return Explanation{
+		Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied(),
+		ConfirmationText: confirmationText(s.ClusterID(), &j.Command),
+	}, nil
 }

@@ -147,6 +147,10 @@ func (n *speller) rules(field string, c *fsm.ChainRules) {
 	for i, safe := range c.Safes {
 		c.Safes[i] = n.address(field+".safes", safe)
 	}
+	c.Batches = slices.Clone(c.Batches)
+	for i, contract := range c.Batches {
+		c.Batches[i] = n.address(field+".batches", contract)
+	}
 	for i, r := range c.TypedData {
 		c.TypedData[i].Contract = n.address(fmt.Sprintf("%s.typed_data[%d].contract", field, i), r.Contract)
 	}

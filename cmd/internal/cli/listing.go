@@ -36,6 +36,9 @@ func NewListing(e *Env, c *cobra.Command, brief, wide string) *Listing {
 	return l
 }
 
+// CSV reports whether the flag is given.
+func (l *Listing) CSV() bool { return l.csv }
+
 func (l *Listing) streamsJSON() bool {
 	return l.env.Flags.Output == formatJSON && l.env.Flags.Field == ""
 }

@@ -25,11 +25,15 @@ func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm
 	if err != nil {
 		return EventPage{}, nil, err
 	}
-	page, err := k.eventsOf(s, EventQuery{Subject: fsm.WalletSubject(name)}, leaf, size)
+	page, err := k.eventsOf(s, EventQuery{Subject: fsm.WalletSubject(name)}, leaf, size+fsm.MaxCoinsEvents)
+	var rest []fsm.Event
+	if page.Events, rest = fsm.WithCoins(page.Events); len(rest) > 0 {
+		page.Next = strconv.FormatUint(rest[0].Leaf, 10)
+	}
 	bytes := 0
 	for i, e := range page.Events {
-		if bytes += len(e.Detail); bytes > maxSigned {
-			page.Events, page.Next = page.Events[:i], strconv.FormatUint(e.Leaf, 10)
+		if bytes += len(e.Detail); bytes > maxSigned || i == size { // the next page begins with this transaction's coins
+			page.Events, page.Next = page.Events[:i], strconv.FormatUint(page.Events[i-1].Leaf+1, 10)
 			break
 		}
 	}

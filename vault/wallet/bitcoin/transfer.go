@@ -20,16 +20,19 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	if err != nil {
 		return d, err
 	}
-	d.Command = fsm.SignTransfer{Fee: fsm.UnitsOf(big.NewInt(spend.Fee)), Size: uint32(len(r.PSBT))}
+	d.Command = fsm.SignTransfer{Fee: units(spend.Fee), Size: uint32(len(r.PSBT))}
 	for _, in := range spend.Inputs {
 		d.Command.Consumes = append(d.Command.Consumes, in.Outpoint)
+		d.Command.Coins.Inputs = append(d.Command.Coins.Inputs, fsm.Coin{Name: in.Outpoint, Amount: units(in.Amount), Path: in.Path})
 		d.Reaches(in.Path)
 	}
 	t := &d.Command.Transfer
 	for _, out := range spend.Outputs {
 		d.Reaches(out.Path)
-		if change := out.Own && (len(out.Path) == 0 || out.Path[0] == changeBranch); !change {
-			t.Payments = append(t.Payments, fsm.Payment{To: out.Address, Amount: fsm.UnitsOf(big.NewInt(out.Amount)), Own: out.Own})
+		if out.Own && (len(out.Path) == 0 || out.Path[0] == changeBranch) {
+			d.Command.Coins.Change = append(d.Command.Coins.Change, fsm.Coin{Name: out.Address, Amount: units(out.Amount), Path: out.Path})
+		} else {
+			t.Payments = append(t.Payments, fsm.Payment{To: out.Address, Amount: units(out.Amount), Own: out.Own})
 		}
 	}
 	// A fee bump may shuffle the outputs, and must still be the transfer that was approved.
@@ -49,6 +52,8 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	}
 	return d, nil
 }
+
+func units(satoshis int64) fsm.Units { return fsm.UnitsOf(big.NewInt(satoshis)) }
 
 // changeBranch is the first index of the path of change (BIP-44).
 const changeBranch = 1

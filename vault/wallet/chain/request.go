@@ -19,6 +19,17 @@ type Request struct {
 
 	Withdrawal   string
 	Confirmation fsm.Confirmation
+	Withdrawals  []Withdrawal // of single payments, in place of the two above
+
+	// Rules are the wallet's. They say which contracts a chain decodes as batches. The keeper sets them.
+	Rules *fsm.WalletRules
+}
+
+// Withdrawal is the id of one payment in a transaction with several, with its confirmation if it has one.
+type Withdrawal struct {
+	ID, To       string
+	Amount       string // in the smallest unit; it tells payments to one address apart, and may be empty
+	Confirmation fsm.Confirmation
 }
 
 // Size is the number of bytes to decode.
@@ -39,8 +50,8 @@ func (r Request) Check() error {
 
 // Decoded is a request as the state machine judges it, and how it is signed.
 type Decoded struct {
-	// Command has what the chain knows: Transfer, Fee, Size, Address and, if fsm.Family.Replaces, Consumes and Nonce. An approval covers
-	// only the Transfer, so leave out of it what changes on a retry, such as the fee or a recent block.
+	// Command has what the chain knows: Transfer, Fee, Size, Address, Coins, Expires and, if fsm.Family.Replaces, Consumes and Nonce. An
+	// approval covers only the Transfer, so leave out of it what changes on a retry, such as the fee or a recent block.
 	Command fsm.SignTransfer
 	Inputs  []hsm.WalletInput
 	// Assemble takes one signature for each input.

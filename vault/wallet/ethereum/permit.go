@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"math/big"
 	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
 )
 
 // Allowance is a typed message's permission to move tokens. The wallet sends no transaction for it.
@@ -48,6 +51,30 @@ func allowances(primaryType string, contract Address, message value) ([]Allowanc
 		return nil, refused("primaryType", "%s is a permit whose amount cannot be counted", primaryType)
 	}
 	return all, r.err
+}
+
+// lastDeadline is the latest time that a permit names, for its signature or for an allowance; zero if it has no end.
+func lastDeadline(message value) fsm.Time {
+	const distant = 1 << 37 // seconds: the year 6325
+	times := []value{message.get("deadline"), message.get("expiry"), message.get("validBefore"), message.get("sigDeadline")}
+	for _, entry := range append([]value{message.get("details")}, message.get("details").items...) {
+		times = append(times, entry.get("expiration"))
+	}
+	var last int64 // DAI's expiry of 0 means never
+	for _, v := range times {
+		if !v.given() {
+			continue
+		}
+		n, err := v.unsigned(256)
+		if err != nil || n.Cmp(big.NewInt(distant)) > 0 {
+			return 0
+		}
+		last = max(last, n.Int64())
+	}
+	if last == 0 {
+		return 0
+	}
+	return fsm.TimeOf(time.Unix(last, 0))
 }
 
 // reader reads several values, and keeps the first error.

@@ -39,7 +39,7 @@ func (a account) decode(r chain.Request) (d decoded, err error) {
 	var digest [32]byte
 	switch {
 	case len(r.Transaction) > 0:
-		digest, err = d.readTransaction(a, r.Transaction, sender)
+		digest, err = d.readTransaction(a, r, sender)
 	case len(r.TypedData) > 0:
 		digest, err = d.readTypedData(r.TypedData)
 	default:
@@ -86,8 +86,8 @@ func (d *decoded) recogniseOwn(a account, path string) error {
 	return nil
 }
 
-func (d *decoded) readTransaction(a account, text []byte, sender Address) (digest [32]byte, _ error) {
-	tx, err := ParseTransaction(text)
+func (d *decoded) readTransaction(a account, r chain.Request, sender Address) (digest [32]byte, _ error) {
+	tx, err := ParseTransaction(r.Transaction)
 	if err == nil && tx.From != nil {
 		err = a.checkSender(*tx.From, sender)
 	}
@@ -103,9 +103,15 @@ func (d *decoded) readTransaction(a account, text []byte, sender Address) (diges
 		}
 	case TokenTransfer, TokenApprove, TokenIncrease:
 	case TokenTransferFrom:
-		t.Details = []string{"the tokens are taken from " + spelled(call.Owner)}
+		t.Details = []string{fsm.TakenFrom + spelled(call.Owner)}
 	case ContractCall:
 		t.Kind, t.Contract, t.Method, t.Data = fsm.KindCall, spelled(call.To), call.Method, call.Data
+		if isBatch(r.Rules, &t) {
+			t.Kind, t.Data = fsm.KindBatch, nil
+			if t.Payments, err = batchPayments(call); err != nil {
+				return digest, err
+			}
+		}
 	case SafeCall:
 		t.Method, t.Data = call.Method, call.Data
 		describeSafe(&t, call.Safe)
@@ -166,6 +172,7 @@ func (d *decoded) readTypedData(text []byte) (digest [32]byte, _ error) {
 		t.Details = append(t.Details, f.Name+" = "+f.Value)
 	}
 	d.signsMessage(t, m.Digest)
+	d.Command.Expires = m.Expires
 	return m.Digest, nil
 }
 

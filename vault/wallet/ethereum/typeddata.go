@@ -3,6 +3,8 @@ package ethereum
 import (
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
 )
 
 // TypedData is an EIP-712 message for one contract on one chain.
@@ -15,6 +17,7 @@ type TypedData struct {
 
 	Safe       *SafeTransaction // of the type SafeTx
 	Allowances []Allowance      // of ERC-2612, DAI, Permit2 and EIP-3009
+	Expires    fsm.Time         // of the allowances; zero: never
 }
 
 // Field is a value of a typed message, such as details.amount. Both strings are printable ASCII.
@@ -115,6 +118,9 @@ func (d *TypedData) interpret(message value) (err error) {
 		err = refused("primaryType", "SafeOp can hide a delegatecall and pays gas from the Safe; sign the typed message SafeTx instead")
 	default:
 		d.Allowances, err = allowances(d.PrimaryType, d.Contract, message)
+		if len(d.Allowances) > 0 {
+			d.Expires = lastDeadline(message)
+		}
 	}
 	return err
 }

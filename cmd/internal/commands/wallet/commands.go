@@ -22,7 +22,7 @@ and grant the action sign to let someone use it. See conclave help hot-wallet.`,
 	}
 	c.AddCommand(createCommand(e), importCommand(e), listCommand(e), showCommand(e), addressCommand(e))
 	c.AddCommand(rulesCommand(e), setRulesCommand(e), signCommand(e), checkCommand(e), historyCommand(e), releaseCommand(e))
-	c.AddCommand(rescueCommand(e), recoverCommand(e))
+	c.AddCommand(rescueCommand(e), recoverCommand(e), addressListCommand(e), setAddressListCommand(e))
 	return c
 }
 

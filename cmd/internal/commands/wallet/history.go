@@ -13,6 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
+const inArchives = "earlier transactions may have left the nodes for the log's archives: see conclave help archive"
+
 var historyLayout = cli.Layout{
 	Brief: []cli.Column{cli.At("time"), cli.At("kind"), cli.At("nonce"), cli.At("id"), {Title: "WHAT", Value: effect}},
 	Wide: append(
@@ -30,7 +32,14 @@ func effect(o cli.Object) any {
 		if p.Get("allowance") == true {
 			part = "allows " + part
 		}
+		if p.Get("own") == true {
+			part += " (own)"
+		}
 		parts = append(parts, part)
+	}
+	change, _ := cli.RowsOf(o.Get("change"))
+	for _, c := range change {
+		parts = append(parts, "change of "+cli.TextOf(c.Get("amount"))+" to "+cmp.Or(cli.TextOf(c.Get("path")), cli.TextOf(c.Get("address"))))
 	}
 	if contract := cli.TextOf(o.Get("contract")); contract != "" {
 		parts = append(parts, cli.TextOf(o.Get("method"))+" on "+contract)
@@ -40,8 +49,12 @@ func effect(o cli.Object) any {
 
 func historyCommand(e *cli.Env) *cobra.Command {
 	pages := cli.Paging{None: "the wallet has signed nothing"}
+	var sheet *cli.Listing
 	c := forApprovers(e, "history", "List everything that a wallet has signed, and its open allowances",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
+			if sheet.CSV() {
+				return writeSheet(cmd.Context(), c, name, sheet)
+			}
 			// Only the first page has the allowances and says what is archived, and the list ends with the members of the last one.
 			var first *vaultpb.WalletHistoryReply
 			ask := func(ctx context.Context, req *vaultpb.WalletHistoryRequest, opts ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error) {
@@ -56,7 +69,7 @@ func historyCommand(e *cli.Env) *cobra.Command {
 				return err
 			}
 			if first.GetArchived() != nil {
-				e.Say("earlier transactions may have left the nodes for the log's archives: see conclave help archive")
+				e.Say("%s", inArchives)
 			}
 			if e.Structured() {
 				return nil
@@ -66,6 +79,11 @@ func historyCommand(e *cli.Env) *cobra.Command {
 	c.Long = `List everything that a wallet has signed, oldest first, for reconciliation with the chain. A signature cannot be recalled, so
 each transaction can still be mined until another one has used its nonce or one of its inputs. The open allowances follow.`
 	pages.Flags(c)
+	sheet = cli.NewListing(e, c, sheetColumns, sheetColumns)
+	c.Flags().Lookup("csv").Usage = "print all of it as CSV, with a row for each input, payment, change and fee"
+	for _, paging := range []string{"limit", "page-size", "page-token"} {
+		c.MarkFlagsMutuallyExclusive("csv", paging)
+	}
 	return c
 }
 
@@ -75,7 +93,13 @@ func allowancesTable(open []*vaultpb.Allowance) string {
 	}
 	rows := []string{"CHAIN\tOPEN ALLOWANCE\tSPENDER\tOWNER"}
 	for _, a := range open {
-		rows = append(rows, chainName(a.GetChainId())+"\t"+a.GetAmount()+" "+a.GetAsset()+"\t"+a.GetSpender()+"\t"+a.GetOwner())
+		amount := a.GetAmount() + " " + a.GetAsset()
+		if a.GetExpired() {
+			amount += " (expired)"
+		} else if a.GetSwept() {
+			amount += " (swept)"
+		}
+		rows = append(rows, chainName(a.GetChainId())+"\t"+amount+"\t"+a.GetSpender()+"\t"+a.GetOwner())
 	}
 	return "\n" + table(rows)
 }

@@ -20,6 +20,9 @@ func listCommand(e *cli.Env) *cobra.Command {
 		if o.Get("locked_down") == true {
 			o = o.With("lockdown", "in force") // as a key has it
 		}
+		if o.Get("stopped") == true {
+			return "stopped"
+		}
 		return cli.Stopped(cli.TextOf(o.Get("state")), o)
 	}}
 	layout := cli.Layout{
@@ -53,6 +56,11 @@ func showWallet(e *cli.Env, reply *vaultpb.WalletReply, err error) error {
 	}
 	if w.GetLockedDown() {
 		state += ", locked down"
+	}
+	if w.GetStopped() {
+		state += ", stopped until its approvers release it"
+	} else if n := w.GetRules().GetStopAfterRefusals(); n > 0 {
+		state += fmt.Sprintf(", with %d of the %d refusals that stop it", w.GetRefusals(), n)
 	}
 	if w.GetHeld() {
 		state += ", held until its approvers release it"
@@ -176,7 +184,7 @@ signs under the old ones. Any other change needs the wallet's approvers, and exi
 
 func releaseCommand(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ReleaseWalletRequest{}
-	c := ofWallet(e, "release", "Let a wallet sign again after a restore or a recovery; needs its approvers",
+	c := ofWallet(e, "release", "Let a wallet sign again after a restore, a recovery or a stop; needs its approvers",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			req.Name, req.RequestId = name, e.Flags.RequestID
 			reply, err := c.ReleaseWallet(cmd.Context(), req)

@@ -22,12 +22,15 @@ const maxRulesFile = 1 << 20
 
 // rulesFile is a wallet's rules as people write them. The cluster checks what they mean.
 type rulesFile struct {
-	Period    time.Duration `yaml:"period"`
-	Approvers *approvers    `yaml:"approvers,omitempty,flow"`
-	Rescue    word          `yaml:"rescue,omitempty"`
-	Addresses uint32        `yaml:"addresses,omitempty"`
-	Messages  []string      `yaml:"messages,omitempty"`
-	Chains    []chainRules  `yaml:"chains"`
+	Period            time.Duration `yaml:"period"`
+	Approvers         *approvers    `yaml:"approvers,omitempty,flow"`
+	Rescue            word          `yaml:"rescue,omitempty"`
+	Addresses         uint32        `yaml:"addresses,omitempty"`
+	Messages          []string      `yaml:"messages,omitempty"`
+	DenyLists         names         `yaml:"deny_lists,omitempty,flow"`
+	StopAfterRefusals uint32        `yaml:"stop_after_refusals,omitempty"`
+	ChangeAddresses   uint32        `yaml:"change_addresses,omitempty"`
+	Chains            []chainRules  `yaml:"chains"`
 }
 
 type approvers struct {
@@ -45,6 +48,7 @@ type chainRules struct {
 	TypedData   []typedData      `yaml:"typed_data,omitempty"`
 	Safes       []word           `yaml:"safes,omitempty"`
 	MaxCalldata uint32           `yaml:"max_calldata,omitempty"`
+	Batches     []word           `yaml:"batches,omitempty"`
 }
 
 type fees struct {
@@ -65,6 +69,12 @@ type limit struct {
 	PerPeriod      word         `yaml:"per_period,omitempty"`
 	ApprovalAfter  word         `yaml:"approval_after,omitempty"`
 	ConfirmedBy    word         `yaml:"confirmed_by,omitempty"`
+
+	ApprovalAbove   word  `yaml:"approval_above,omitempty"`
+	WithoutApproval word  `yaml:"without_approval,omitempty"`
+	PerClient       word  `yaml:"per_client,omitempty"`
+	PerDestination  word  `yaml:"per_destination,omitempty"`
+	AllowLists      names `yaml:"allow_lists,omitempty,flow"`
 }
 
 type call struct {
@@ -129,6 +139,21 @@ func (d destinations) MarshalYAML() (any, error) {
 	return []word(d), nil
 }
 
+// names is one name of an address list, or several.
+type names []string
+
+// UnmarshalYAML implements yaml.Unmarshaler. It refuses an empty list, which would restrict nothing.
+func (l *names) UnmarshalYAML(n *yaml.Node) error {
+	var all destinations
+	if err := all.UnmarshalYAML(n); err != nil {
+		return err
+	}
+	if *l = converted[string](all); len(all) == 0 {
+		return fmt.Errorf("line %d: name at least one address list, or remove the field", n.Line)
+	}
+	return nil
+}
+
 func readRules(e *cli.Env, path string) (*vaultpb.WalletRules, error) {
 	file, err := e.ReadInput(path, maxRulesFile, "a wallet's rules in YAML")
 	if err != nil {
@@ -136,7 +161,7 @@ func readRules(e *cli.Env, path string) (*vaultpb.WalletRules, error) {
 	}
 	rules, err := parseRules(file)
 	if err != nil {
-		return nil, cli.BadArgument(path+": "+cli.OneLine(err.Error()), "conclave help hot-wallet")
+		return nil, cli.BadArgument(path+": "+cli.OneLine(err.Error()), "conclave help wallet-rules")
 	}
 	return rules, nil
 }
@@ -150,6 +175,7 @@ func parseRules(file []byte) (*vaultpb.WalletRules, error) {
 		return nil, errors.New("period is missing: write the length of the window, such as period: 24h")
 	}
 	rules := &vaultpb.WalletRules{Period: durationpb.New(f.Period), Rescue: string(f.Rescue), Addresses: f.Addresses, Messages: f.Messages}
+	rules.DenyLists, rules.StopAfterRefusals, rules.ChangeAddresses = f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses
 	if a := f.Approvers; a != nil {
 		if a.Count == 0 {
 			return nil, errors.New("approvers needs a count of at least 1")
@@ -169,6 +195,7 @@ func parseRules(file []byte) (*vaultpb.WalletRules, error) {
 func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
 	chain := &vaultpb.ChainRules{
 		ChainId: c.ChainID, Native: string(c.Native), Safes: converted[string](c.Safes), MaxCalldata: c.MaxCalldata,
+		Batches: converted[string](c.Batches),
 		Fees: &vaultpb.FeeRules{
 			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
 		},
@@ -183,7 +210,9 @@ func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
 	for _, l := range c.Limits {
 		chain.Limits = append(chain.Limits, &vaultpb.WalletLimit{
 			Asset: string(l.Asset), To: converted[string](l.To), PerTransaction: string(l.PerTransaction), PerPeriod: string(l.PerPeriod),
-			ApprovalAfter: string(l.ApprovalAfter), ConfirmedBy: string(l.ConfirmedBy),
+			ApprovalAfter: string(l.ApprovalAfter), ConfirmedBy: string(l.ConfirmedBy), ApprovalAbove: string(l.ApprovalAbove),
+			WithoutApproval: string(l.WithoutApproval), PerClient: string(l.PerClient), PerDestination: string(l.PerDestination),
+			AllowLists: l.AllowLists,
 		})
 	}
 	for _, r := range c.Calls {
@@ -207,6 +236,7 @@ func converted[To, From ~string](all []From) []To {
 // formatRules is the inverse of parseRules.
 func formatRules(r *vaultpb.WalletRules) (string, error) {
 	f := rulesFile{Period: r.GetPeriod().AsDuration(), Rescue: word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
+	f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses = r.GetDenyLists(), r.GetStopAfterRefusals(), r.GetChangeAddresses()
 	if a := r.GetApprovers(); a != nil {
 		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount()}
 	}
@@ -225,6 +255,7 @@ func chainOf(c *vaultpb.ChainRules) chainRules {
 	chain := chainRules{
 		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: converted[word](c.GetSafes()), MaxCalldata: c.GetMaxCalldata(),
 		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())}, Tokens: map[string]token{},
+		Batches: converted[word](c.GetBatches()),
 	}
 	for _, t := range c.GetTokens() {
 		chain.Tokens[t.GetSymbol()] = token{word(t.GetContract()), new(t.GetDecimals())}
@@ -233,6 +264,8 @@ func chainOf(c *vaultpb.ChainRules) chainRules {
 		chain.Limits = append(chain.Limits, limit{
 			Asset: word(l.GetAsset()), To: converted[word](l.GetTo()), PerTransaction: word(l.GetPerTransaction()),
 			PerPeriod: word(l.GetPerPeriod()), ApprovalAfter: word(l.GetApprovalAfter()), ConfirmedBy: word(l.GetConfirmedBy()),
+			ApprovalAbove: word(l.GetApprovalAbove()), WithoutApproval: word(l.GetWithoutApproval()), PerClient: word(l.GetPerClient()),
+			PerDestination: word(l.GetPerDestination()), AllowLists: l.GetAllowLists(),
 		})
 	}
 	for _, r := range c.GetCalls() {

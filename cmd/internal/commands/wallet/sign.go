@@ -25,8 +25,8 @@ const maxSignature = 1 << 10
 type signFlags struct {
 	transaction, typedData, message, psbt, signature string
 
-	path, toPath, withdrawal string
-	issuedAt                 int64
+	path, toPath, withdrawal, withdrawals string
+	issuedAt                              int64
 }
 
 func (s *signFlags) add(c *cobra.Command) {
@@ -40,6 +40,10 @@ func (s *signFlags) add(c *cobra.Command) {
 	f.StringVar(&s.withdrawal, "withdrawal-id", "", "single-use `id` of the withdrawal")
 	f.Int64Var(&s.issuedAt, "issued-at", 0, "when the second service confirmed the withdrawal, in Unix `seconds`")
 	f.StringVar(&s.signature, "confirmation", "", "`file` with the second service's signature, in binary, base64 or hex")
+	f.StringVar(&s.withdrawals, "withdrawals", "", "`file` in YAML or JSON with a withdrawal id for each payment of a batch")
+	for _, single := range []string{"withdrawal-id", "issued-at", "confirmation"} {
+		c.MarkFlagsMutuallyExclusive("withdrawals", single)
+	}
 	c.MarkFlagsOneRequired("transaction", "typed-data", "message", "psbt")
 	c.MarkFlagsMutuallyExclusive("transaction", "typed-data", "message", "psbt")
 }
@@ -76,7 +80,10 @@ func (s *signFlags) request(e *cli.Env, name string) (*vaultpb.SignTransactionRe
 		}
 		req.Confirmation.Signature = textfile.Signature(signature)
 	}
-	return req, nil
+	if s.withdrawals != "" {
+		req.Withdrawals, err = readWithdrawals(e, s.withdrawals)
+	}
+	return req, err
 }
 
 func signCommand(e *cli.Env) *cobra.Command {

@@ -1,0 +1,276 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// Sizes of the changes of address lists.
+const (
+	// MaxChangedAddresses are in one ChangeAddressList. They fit into a request for approval, and into an event.
+	MaxChangedAddresses = 250
+	// MaxStagedAddresses are in one StageAddresses.
+	MaxStagedAddresses = 5000
+)
+
+// ChangeAddressList adds addresses to a list or removes them, and creates the list if it is new. Adding to an allow list, or removing from
+// a deny list, needs the approvers of every wallet that uses it. The opposite takes effect like a revocation.
+type ChangeAddressList struct {
+	Name      string   `cbor:"1,keyasint,omitempty"`
+	Kind      ListKind `cbor:"2,keyasint,omitzero"`
+	Remove    bool     `cbor:"3,keyasint,omitempty"`
+	Addresses []string `cbor:"4,keyasint,omitempty"`
+	// Staged and Count stand for the staged addresses, in place of Addresses: see AddressLists.Hash.
+	Staged [32]byte `cbor:"5,keyasint,omitzero"`
+	Count  uint32   `cbor:"6,keyasint,omitempty"`
+	Delete bool     `cbor:"7,keyasint,omitempty"` // the whole list, which no wallet may use
+	Reason string   `cbor:"8,keyasint,omitempty"`
+}
+
+// StageAddresses is one piece of a large change that needs approvers. It has no effect until a ChangeAddressList names the hash of all.
+type StageAddresses struct {
+	Name      string   `cbor:"1,keyasint,omitempty"`
+	Kind      ListKind `cbor:"2,keyasint,omitzero"`
+	Stage     string   `cbor:"3,keyasint,omitempty"` // pieces with another label are discarded
+	Addresses []string `cbor:"4,keyasint,omitempty"`
+}
+
+func (c ChangeAddressList) concerns(_ *State, r *Resource) { r.Name = KeyName(c.Name) }
+func (c StageAddresses) concerns(_ *State, r *Resource)    { r.Name = KeyName(c.Name) }
+
+// basis is not the list's contents, or every address that a sanctions feed adds would close the requests that wait.
+func (c ChangeAddressList) basis(s *State) any {
+	return cmp.Or(s.AddressLists().Get(c.Name), &AddressList{}).Created
+}
+
+// Loosens reports whether the change lets wallets pay more addresses.
+func (c ChangeAddressList) Loosens() bool { return c.Remove == c.Kind.Deny }
+
+func (c ChangeAddressList) urgent() bool { return !c.Loosens() && !c.Delete }
+
+func (c ChangeAddressList) words() []string {
+	all, verb := []string{"list: " + c.Name + ", " + c.Kind.String()}, "adds: "
+	if c.Remove {
+		verb = "removes: "
+	}
+	for _, address := range c.Addresses {
+		all = append(all, verb+address)
+	}
+	if c.Count > 0 {
+		all = append(all, fmt.Sprintf("%s%d staged addresses with SHA-256 %x", verb, c.Count, c.Staged))
+	}
+	if c.Reason != "" {
+		all = append(all, "reason: "+c.Reason)
+	}
+	return all
+}
+
+// openList returns a copy of the list that a command is about, or a new one.
+func (x *execution) openList(name string, kind ListKind, addresses []string, most int) (AddressList, error) {
+	l := cmp.Or(x.state.AddressLists().Get(name), &AddressList{Name: name, Kind: kind, Created: x.index})
+	switch {
+	case ValidKeyName(name) != nil:
+		return *l, invalid("%q is not a valid name: a list is named like a key", clip(name))
+	case !slices.Contains(Families(x.state.FeatureLevel()), kind.Chain) || len(kind.Network) > maxShort:
+		return *l, invalid("there are no wallets for %q", clip(string(kind.Chain)))
+	case l.Kind != kind:
+		return *l, refuse(CodeConflict, "%s is %s, and cannot become %s", name, l.Kind, kind)
+	case len(addresses) > most || slices.ContainsFunc(addresses, func(a string) bool { return !isDestination(a) }):
+		return *l, invalid("one command takes at most %d well-formed addresses", most)
+	case l.Created == x.index && x.state.addressLists.Len() >= MaxAddressLists:
+		return *l, refuse(CodeLimit, "there are %d address lists, which is the limit", MaxAddressLists)
+	}
+	return *l, nil
+}
+
+// roomToList refuses more addresses than a list, or its staged change, can hold.
+func (s *State) roomToList(name string, has uint32, more, moreInAll int) error {
+	if n := int(has) + more; n > MaxListed {
+		return refuse(CodeLimit, "address list %s would have %d addresses; the limit is %d", name, n, MaxListed)
+	}
+	if n := s.listed.Len() + moreInAll; moreInAll > 0 && n > MaxAllListed {
+		return refuse(CodeLimit, "all address lists would have %d addresses; the limit is %d", n, MaxAllListed)
+	}
+	return nil
+}
+
+// unlist forgets a list's addresses, or its staged ones.
+func (s *State) unlist(name string, staged bool) {
+	for _, address := range slices.Collect(s.AddressLists().Addresses(name, staged, "")) {
+		s.listed.Delete(listPrefix(name, staged) + address)
+	}
+}
+
+func (s *State) enlist(name string, staged bool, address string) {
+	id := listPrefix(name, staged) + address
+	s.listed.Set(id, &listed{id})
+}
+
+func (c StageAddresses) apply(x *execution) error {
+	s := x.state
+	l, err := x.openList(c.Name, c.Kind, c.Addresses, MaxStagedAddresses)
+	if err != nil {
+		return err
+	}
+	if !isWord(c.Stage, maxShort) {
+		return invalid("a staged change needs a label of at most %d printable ASCII characters, without blanks or commas", maxShort)
+	}
+	fresh, discarded := slices.Compact(slices.Sorted(slices.Values(c.Addresses))), 0
+	if c.Stage == l.Stage {
+		fresh = slices.DeleteFunc(fresh, func(address string) bool {
+			_, has := s.listed.Get(listPrefix(c.Name, true) + address)
+			return has
+		})
+	} else {
+		discarded, l.Staged = int(l.Staged), 0
+	}
+	if err := s.roomToList(c.Name, l.Staged, len(fresh), len(fresh)-discarded); err != nil {
+		return err
+	}
+	if discarded > 0 {
+		s.unlist(c.Name, true)
+	}
+	for _, address := range fresh {
+		s.enlist(c.Name, true, address)
+	}
+	if c.Stage != l.Stage {
+		x.emit(Event{Subject: listSubject(c.Name), To: "staging"})
+	}
+	l.Stage, l.Staged = c.Stage, l.Staged+uint32(len(fresh))
+	s.addressLists.Set(c.Name, &l)
+	return nil
+}
+
+func listSubject(name string) string { return "address-list/" + name }
+
+func (c ChangeAddressList) apply(x *execution) error {
+	s := x.state
+	l, err := x.openList(c.Name, c.Kind, c.Addresses, MaxChangedAddresses)
+	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
+		return err
+	}
+	x.asked = true // a tightening waits for nobody
+	users := s.AddressLists().Users(c.Name)
+	if c.Delete {
+		return c.delete(x, users)
+	}
+	changed, err := c.changed(s, &l)
+	if err != nil {
+		return err
+	}
+	if c.Loosens() && len(changed) > 0 {
+		if err := c.demand(x, users); err != nil {
+			return err
+		}
+	}
+	if c.Loosens() {
+		x.gives()
+	}
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	detail := c.change(x, &l, changed)
+	if !c.Loosens() && len(changed) > 0 {
+		for _, w := range users {
+			next := *w
+			next.Narrowed = x.index
+			s.wallets.Set(w.Key, &next)
+		}
+	}
+	x.emit(Event{Subject: listSubject(c.Name), To: "changed", Reason: c.Reason, Detail: detail})
+	return nil
+}
+
+// changed lists the command's addresses that make a difference.
+func (c ChangeAddressList) changed(s *State, l *AddressList) ([]string, error) {
+	ls, all := s.AddressLists(), slices.Compact(slices.Sorted(slices.Values(c.Addresses)))
+	if c.Count > 0 {
+		switch {
+		case len(all) > 0 || !c.Loosens():
+			return nil, invalid("only a change that allows more is staged, and it has no other addresses")
+		case c.Count != l.Staged || c.Staged != ls.Hash(c.Name, true):
+			return nil, refuse(CodeConflict, "the addresses that are staged for %s are not those of this change: repeat the command", c.Name)
+		}
+		all = slices.Collect(ls.Addresses(c.Name, true, ""))
+	}
+	all = slices.DeleteFunc(all, func(address string) bool { return ls.has(c.Name, address) != c.Remove })
+	if c.Remove {
+		return all, nil
+	}
+	return all, s.roomToList(c.Name, l.Count, len(all), len(all)-int(c.Count))
+}
+
+// demand asks for what looser rules of each wallet would need.
+func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
+	const shown = 8
+	var names []KeyName
+	for _, w := range users[:min(len(users), shown)] {
+		names = append(names, w.Key)
+	}
+	if more := len(users) - shown; more > 0 {
+		names = append(names, KeyName(fmt.Sprintf("%d more", more)))
+	}
+	why := "this lets " + enumerate(names, "and") + " pay more addresses"
+	for _, w := range users {
+		class := x.state.KeyRecord(w.Key).Class
+		err = cmp.Or(err, x.need(why, x.state.Wallets().approval(w.Rules.Approvers)), x.demand(class, ActionOf(SetWalletRules{})))
+	}
+	return err
+}
+
+// change stores the list, and returns the detail of the event. Only the event of a tightening carries its command, so any other one
+// names the addresses, or their hash.
+func (c ChangeAddressList) change(x *execution, l *AddressList, addresses []string) (detail string) {
+	s := x.state
+	for _, address := range addresses {
+		if c.Remove {
+			s.listed.Delete(listPrefix(c.Name, false) + address)
+		} else {
+			s.enlist(c.Name, false, address)
+		}
+	}
+	n := uint32(len(addresses))
+	if c.Remove {
+		l.Count, detail = l.Count-n, fmt.Sprintf("removed=%d", n)
+	} else {
+		l.Count, detail = l.Count+n, fmt.Sprintf("added=%d", n)
+	}
+	if detail += fmt.Sprintf(" count=%d", l.Count); c.Count > 0 {
+		s.unlist(c.Name, true)
+		l.Stage, l.Staged, detail = "", 0, detail+fmt.Sprintf(" staged=sha256:%x", c.Staged)
+	} else if c.Loosens() && n > 0 {
+		detail += " addresses=" + joined(addresses)
+	}
+	if n > 0 {
+		l.Changed = x.index
+	}
+	s.addressLists.Set(c.Name, l)
+	return detail
+}
+
+func (c ChangeAddressList) delete(x *execution, users []*Wallet) error {
+	switch {
+	case x.state.AddressLists().Get(c.Name) == nil:
+		return refuse(CodeNotFound, "there is no address list %s", c.Name)
+	case len(users) > 0:
+		return refuse(CodeConflict, "the rules of wallet %s name the list %s: change them first", users[0].Key, c.Name)
+	}
+	x.gives()
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	x.state.unlist(c.Name, false)
+	x.state.unlist(c.Name, true)
+	x.state.addressLists.Delete(c.Name)
+	x.emit(Event{Subject: listSubject(c.Name), To: "deleted", Reason: c.Reason})
+	return nil
+}
+
+// replay holds nothing if it fails, because a new epoch holds every wallet.
+func (c ChangeAddressList) replay(r *restore) Taken {
+	if c.Loosens() || c.Delete {
+		return Taken{}
+	}
+	return r.repeat("", c)
+}

@@ -1,0 +1,179 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// Limits of address lists. An address takes about 200 bytes on each node.
+const (
+	// MaxListed addresses are in one list, and MaxAllListed in all lists and staged changes together.
+	MaxListed    = 100_000
+	MaxAllListed = 1_000_000
+	// MaxAddressLists bounds the lists of a cluster.
+	MaxAddressLists = 1000
+
+	maxListsInRule = 16 // every payment is looked up in each
+)
+
+// ListKind says what a list is for. It never changes.
+type ListKind struct {
+	Deny    bool   `cbor:"1,keyasint,omitempty"`
+	Chain   Family `cbor:"2,keyasint,omitempty"`
+	Network string `cbor:"3,keyasint,omitempty"` // as in Account
+}
+
+// String names the kind in a sentence.
+func (k ListKind) String() string {
+	text := "an allow list for "
+	if k.Deny {
+		text = "a deny list for "
+	}
+	return strings.TrimSpace(text + string(k.Chain) + " " + k.Network)
+}
+
+// AddressList is a set of addresses that the rules of any number of wallets can name. Its name has the form of a key's, so that grants
+// can reach it by its path.
+type AddressList struct {
+	Name    string   `cbor:"1,keyasint,omitempty" level:"3"`
+	Kind    ListKind `cbor:"2,keyasint,omitzero" level:"3"`
+	Count   uint32   `cbor:"3,keyasint,omitempty" level:"3"`
+	Created uint64   `cbor:"4,keyasint,omitempty" level:"3"` // index
+	Changed uint64   `cbor:"5,keyasint,omitempty" level:"3"` // index
+	// Stage is the label of the change that is staged, and Staged the number of its addresses. A list has at most one.
+	Stage  string `cbor:"6,keyasint,omitempty" level:"3"`
+	Staged uint32 `cbor:"7,keyasint,omitempty" level:"3"`
+}
+
+// listed is an address in a list, or in its staged change.
+type listed struct {
+	ID string `cbor:"1,keyasint,omitempty" level:"3"` // see listPrefix
+}
+
+// listPrefix begins the ids of a list's addresses, or of its staged ones. No name has either separator.
+func listPrefix(list string, staged bool) string {
+	if staged {
+		return list + "+"
+	}
+	return list + " "
+}
+
+// AddressLists answers what lists there are. What its methods return must not be modified.
+type AddressLists struct{ state *State }
+
+// AddressLists returns the view of the address lists.
+func (s *State) AddressLists() AddressLists { return AddressLists{s} }
+
+// Get finds a list; nil if there is none.
+func (ls AddressLists) Get(name string) *AddressList {
+	l, _ := ls.state.addressLists.Get(name)
+	return l
+}
+
+// All returns the lists by name.
+func (ls AddressLists) All() []*AddressList { return ls.state.addressLists.Values() }
+
+// Addresses yields a list's addresses, or its staged ones, in the order of their bytes and after an address ("": from the start).
+func (ls AddressLists) Addresses(name string, staged bool, after string) iter.Seq[string] {
+	prefix := listPrefix(name, staged)
+	return func(yield func(string) bool) {
+		ls.state.listed.Ascend(prefix+after, func(id string, _ *listed) bool {
+			address, inside := strings.CutPrefix(id, prefix)
+			return inside && (address == after || yield(address))
+		})
+	}
+}
+
+// Hash is SHA-256 of those addresses, each on a line of its own, so that sha256sum gives it too.
+func (ls AddressLists) Hash(name string, staged bool) [32]byte {
+	h, line := sha256.New(), []byte(nil)
+	for address := range ls.Addresses(name, staged, "") {
+		line = append(append(line[:0], address...), '\n')
+		h.Write(line)
+	}
+	return [32]byte(h.Sum(nil))
+}
+
+func (ls AddressLists) has(name, address string) bool {
+	_, has := ls.state.listed.Get(listPrefix(name, false) + address)
+	return has
+}
+
+// firstWith is the first of the lists that has an address; empty if none has.
+func (ls AddressLists) firstWith(names []string, address string) string {
+	if i := slices.IndexFunc(names, func(name string) bool { return ls.has(name, address) }); i >= 0 {
+		return names[i]
+	}
+	return ""
+}
+
+// Users are the wallets whose rules name a list.
+func (ls AddressLists) Users(name string) (all []*Wallet) {
+	for w := range ls.state.Wallets().All("") {
+		if slices.Contains(w.Rules.DenyLists, name) || slices.Contains(w.Rules.allowLists(), name) {
+			all = append(all, w)
+		}
+	}
+	return all
+}
+
+func (r *WalletRules) allowLists() (all []string) {
+	for _, c := range r.Chains {
+		for _, l := range c.Limits {
+			all = append(all, l.AllowLists...)
+		}
+	}
+	return all
+}
+
+func checkListNames(field string, names []string) error {
+	if len(names) > maxListsInRule {
+		return invalid("%s names %d lists; the limit is %d", field, len(names), maxListsInRule)
+	}
+	for _, name := range names {
+		if ValidKeyName(name) != nil {
+			return invalid("%s: %q is not the name of an address list", field, clip(name))
+		}
+	}
+	return nil
+}
+
+// fit refuses rules that name a list which is missing, or is for something else.
+func (ls AddressLists) fit(r *WalletRules, a Account) error {
+	for i, name := range slices.Concat(r.DenyLists, r.allowLists()) {
+		switch l, want := ls.Get(name), (ListKind{Deny: i < len(r.DenyLists), Chain: a.Chain, Network: a.Network}); {
+		case l == nil:
+			return refuse(CodeNotFound, "there is no address list %s: create it with conclave wallet set-address-list", name)
+		case l.Kind != want:
+			return invalid("%s is %s, and the rules use it as %s", name, l.Kind, want)
+		}
+	}
+	return nil
+}
+
+// unguarded lists the lists that only the new rules name. The wallet's approvers have had no say in them so far.
+func (ls AddressLists) unguarded(r, was *WalletRules) (all []*AddressList) {
+	before := slices.Concat(was.DenyLists, was.allowLists())
+	for _, name := range slices.Concat(r.DenyLists, r.allowLists()) {
+		if l := ls.Get(name); l != nil && !slices.Contains(before, name) && !slices.Contains(all, l) {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// byDenyLists refuses whatever pays, allows or calls a denied address. An allowance for one can still be revoked.
+func (d *decision) byDenyLists() error {
+	if len(d.wallet.Rules.DenyLists) == 0 {
+		return nil
+	}
+	t := &d.Transfer
+	for _, p := range slices.Concat(t.Payments, t.Inner, []Payment{{To: t.Contract}}) {
+		if list := d.state.AddressLists().firstWith(d.wallet.Rules.DenyLists, p.To); list != "" && !p.revokes() {
+			return d.forbid("%s is on the deny list %s", p.To, list)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,208 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// KindConsolidation is in a wallet's history only. It is a cancellation that replaces nothing, and so only moves coins to change.
+const KindConsolidation TransferKind = "consolidation"
+
+const (
+	// coinsEvent is the To of an event with the coins of a transaction that has too many for its own event, which follows.
+	coinsEvent = "coins"
+	// MaxCoinsEvents of one transaction hold the most inputs and change that it can have.
+	MaxCoinsEvents = 8
+)
+
+// Coins are what a transaction with inputs takes from the wallet, and what it pays back as change. A fee bump can change both, so they
+// are no part of the Transfer.
+type Coins struct {
+	Inputs []Coin `cbor:"1,keyasint,omitempty"`
+	Change []Coin `cbor:"2,keyasint,omitempty"`
+}
+
+// Coin is an amount of the chain's own coin at one of the wallet's addresses.
+type Coin struct {
+	Name   string   `cbor:"1,keyasint,omitempty"` // of an input: as in Consumes; of change: its address
+	Amount Units    `cbor:"2,keyasint,omitempty"`
+	Path   []uint32 `cbor:"3,keyasint,omitempty"` // in an HD wallet: the branch and the index
+}
+
+func (c Coins) malformed() bool {
+	bad := func(c Coin) bool {
+		return !isWord(c.Name, maxDestination) || !c.Amount.valid() || len(c.Path) != 0 && len(c.Path) != 2
+	}
+	return max(len(c.Inputs), len(c.Change)) > maxInputs || slices.ContainsFunc(c.Inputs, bad) || slices.ContainsFunc(c.Change, bad)
+}
+
+// byChange keeps change where the wallet's own software looks for it.
+func (d *decision) byChange() error {
+	for _, c := range d.Coins.Change {
+		if n := d.wallet.Rules.ChangeAddresses; n > 0 && len(c.Path) > 0 && c.Path[1] >= n {
+			return d.forbid("its change goes to the address at %s, and change_addresses allows only the first %d", c.path(), n)
+		}
+	}
+	return nil
+}
+
+func (c Coin) path() string {
+	if len(c.Path) == 0 {
+		return ""
+	}
+	return formatUint(uint64(c.Path[0])) + "/" + formatUint(uint64(c.Path[1]))
+}
+
+// WalletSubject is the subject of the events of what a wallet has signed. They are not the key's, or its history would drown in them.
+func WalletSubject(name KeyName) string { return "wallet/" + string(name) }
+
+// record writes the transaction to the lifecycle log.
+func (d *decision) record(x *execution) {
+	e := Event{Subject: WalletSubject(d.Name), SubjectID: string(d.key.ID), Version: d.key.Primary}
+	detail, coins := d.detail(), d.coinFields()
+	if all := strings.Join(coins, ""); len(detail)+len(all) <= maxRestriction {
+		detail, coins = detail+all, nil
+	}
+	for len(coins) > 0 {
+		b := []byte("id=" + d.ID)
+		for ; len(coins) > 0 && len(b)+len(coins[0]) <= maxRestriction; coins = coins[1:] {
+			b = append(b, coins[0]...)
+		}
+		e.To, e.Detail = coinsEvent, string(b)
+		x.emit(e)
+	}
+	e.To, e.Detail = "signed", detail
+	x.emit(e)
+}
+
+// coinFields each begin with a blank.
+func (d *decision) coinFields() (all []string) {
+	add := func(name string, coins []Coin) {
+		for _, c := range coins {
+			all = append(all, " "+name+"="+string(decimalOf(c.Amount.Int(), d.chain.coin().Decimals))+","+c.path()+","+c.Name)
+		}
+	}
+	add("in", d.Coins.Inputs)
+	add("change", d.Coins.Change)
+	return all
+}
+
+// kind is the transfer's, in the history.
+func (d *decision) kind() TransferKind {
+	other := func(g signing) bool { return g.Transfer != d.signing.Transfer }
+	if d.Transfer.Kind == KindCancellation && len(d.Coins.Inputs) > 0 && !slices.ContainsFunc(d.before.Signings, other) {
+		return KindConsolidation
+	}
+	return d.Transfer.Kind
+}
+
+// detail is the transaction in the lifecycle log, without its coins. Amounts are in the units of the rules at that time. ReadSigned is
+// its inverse.
+func (d *decision) detail() string {
+	t := &d.Transfer
+	fields := []string{"kind=" + string(d.kind()), "id=" + d.ID}
+	add := func(name, value string) {
+		if value != "" {
+			fields = append(fields, name+"="+value)
+		}
+	}
+	if t.ChainID != 0 {
+		add("chain", formatUint(t.ChainID))
+	}
+	add("from", t.From)
+	if d.Nonce != nil {
+		add("nonce", formatUint(*d.Nonce))
+	}
+	if d.Size > 0 {
+		add("max_fee", string(decimalOf(d.fee, d.chain.coin().Decimals)))
+	}
+	add("contract", t.Contract)
+	add("method", t.Method)
+	add("withdrawal", t.Withdrawal)
+	if n := len(d.before.Signings); n > 0 {
+		add("replaces", d.before.Signings[n-1].ID)
+	}
+	if d.signing.Approval != nil || d.rescue != nil {
+		add("approved", "true")
+	}
+	level3 := d.state.FeatureLevel() >= WayOutLevel
+	if level3 {
+		add("owner", t.Owner())
+	}
+	for _, p := range t.Payments {
+		a, _ := d.chain.asset(p.Token)
+		name := "pay"
+		if p.Allowance != NoAllowance {
+			name = "allow"
+		}
+		add(name, string(decimalOf(p.Amount.Int(), a.Decimals))+","+a.Symbol+","+p.To)
+		if p.Own && level3 { // so that a restore counts it against the right limit
+			add("own", "true")
+		}
+		add("for", p.Withdrawal)
+	}
+	return strings.Join(fields, " ")
+}
+
+// SignedTransaction is an entry of a wallet's history.
+type SignedTransaction struct {
+	Kind                                                                   TransferKind
+	ChainID                                                                uint64
+	ID, From, Nonce, MaxFee, Contract, Method, Withdrawal, Replaces, Owner string
+	Approved                                                               bool
+	Payments                                                               []SignedPayment
+	Inputs, Change                                                         []SignedCoin
+}
+
+// SignedPayment is a payment in a wallet's history.
+type SignedPayment struct {
+	Amount, Asset, To, Withdrawal string
+	Allowance, Own                bool
+}
+
+// SignedCoin is a Coin in a wallet's history.
+type SignedCoin struct{ Amount, Path, Name string }
+
+// ReadSigned takes apart an event whose subject is a WalletSubject.
+func ReadSigned(e Event) SignedTransaction {
+	t, fields := SignedTransaction{}, map[string]string{}
+	for field := range strings.FieldsSeq(e.Detail) {
+		name, value, _ := strings.Cut(field, "=")
+		switch parts, last := strings.Split(value, ","), len(t.Payments)-1; {
+		case len(parts) == 3 && name == "in":
+			t.Inputs = append(t.Inputs, SignedCoin{parts[0], parts[1], parts[2]})
+		case len(parts) == 3 && name == "change":
+			t.Change = append(t.Change, SignedCoin{parts[0], parts[1], parts[2]})
+		case len(parts) == 3:
+			t.Payments = append(t.Payments, SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Allowance: name == "allow"})
+		case name == "own" && last >= 0:
+			t.Payments[last].Own = true
+		case name == "for" && last >= 0:
+			t.Payments[last].Withdrawal = value
+		}
+		fields[name] = value
+	}
+	t.ChainID, _ = strconv.ParseUint(cmp.Or(fields["chain"], "0"), 10, 64) // detail wrote it
+	t.Kind, t.ID, t.From, t.Nonce, t.MaxFee = TransferKind(fields["kind"]), fields["id"], fields["from"], fields["nonce"], fields["max_fee"]
+	t.Contract, t.Method, t.Withdrawal, t.Replaces = fields["contract"], fields["method"], fields["withdrawal"], fields["replaces"]
+	t.Approved, t.Owner = fields["approved"] != "", fields["owner"]
+	return t
+}
+
+// WithCoins returns one event for each transaction among a wallet's events, with the coins that went before it. Rest has the coins at
+// the end whose transaction is not among the events.
+func WithCoins(events []Event) (all, rest []Event) {
+	for _, e := range events {
+		if e.To == coinsEvent {
+			rest = append(rest, e)
+			continue
+		}
+		for _, coins := range rest {
+			e.Detail += " " + coins.Detail
+		}
+		all, rest = append(all, e), nil
+	}
+	return all, rest
+}

@@ -1,0 +1,218 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"math/big"
+	"slices"
+)
+
+// part is a running total within a limit's own: of what needed no approvers, of one client, or of one destination. The state derives it
+// only for a limit with the matching field.
+type part struct {
+	suffix string // of the total's id
+	cap    Decimal
+	words  string // that follow an amount
+	soft   bool   // above the cap, approvers must agree; otherwise the transfer is refused
+}
+
+// parts lists the totals to which a signing's payment adds beside the limit's own.
+func (l *Limit) parts(g *signing, p Payment) (all []part) {
+	if l.WithoutApproval != "" && !g.approved() {
+		all = append(all, part{suffix: " unapproved", cap: l.WithoutApproval, words: "without approvers", soft: true})
+	}
+	if l.PerClient != "" && g.By != "" {
+		all = append(all, part{suffix: " by " + string(g.By), cap: l.PerClient, words: "for " + string(WhoOf(g.By))})
+	}
+	if l.PerDestination != "" {
+		all = append(all, part{suffix: " to " + p.To, cap: l.PerDestination, words: "to " + p.To})
+	}
+	return all
+}
+
+// sameParts reports whether two limits have the same running totals.
+func (l *Limit) sameParts(o *Limit) bool {
+	has := func(l *Limit) [3]bool {
+		return [3]bool{l.WithoutApproval != "", l.PerClient != "", l.PerDestination != ""}
+	}
+	return has(l) == has(o)
+}
+
+// approved reports whether the wallet's approvers have agreed to the transfer.
+func (g *signing) approved() bool { return g.Approval != nil && g.Approval.Wallet }
+
+// tally compares a transaction with the limits that it touches.
+type tally struct {
+	*decision
+	own, was, next       map[string]*big.Int // what the transaction adds to each total, and its spend without it and with it
+	forbidden, exhausted error
+}
+
+// byLimits checks the payments and the fee. It finds what the rules never allow before what is used up for now.
+func (d *decision) byLimits() error {
+	if d.Transfer.Kind == KindMessage {
+		return nil
+	}
+	touched, err := d.touchedLimits()
+	if err != nil {
+		return err
+	}
+	t := tally{decision: d, own: d.signing.charges(d.wallet, d.chain), was: d.before.charges(d.wallet), next: d.after().charges(d.wallet)}
+	for _, l := range touched {
+		id := d.wallet.total(d.chain.ChainID, l)
+		t.check(l, id, "to "+l.group())
+		t.checkParts(l, id)
+		d.limits = append(d.limits, d.chain.use(l, id, t.total))
+		t.forbidden = cmp.Or(t.forbidden, d.confirmed(l))
+	}
+	if fees, id := d.chain.Fees, d.wallet.total(d.chain.ChainID, nil); d.Size > 0 {
+		t.check(&Limit{Asset: d.chain.coin().Symbol, PerTransaction: fees.PerTransaction, PerPeriod: fees.PerPeriod}, id, "in fees")
+		d.limits = append(d.limits, d.chain.use(nil, id, t.total))
+	}
+	return cmp.Or(t.forbidden, t.exhausted)
+}
+
+// total is a running total as it would be after the transaction.
+func (t *tally) total(id string) *big.Int {
+	n := new(big.Int).Add(t.state.windows.total(id), cmp.Or(t.next[id], new(big.Int)))
+	return n.Sub(n, cmp.Or(t.was[id], new(big.Int)))
+}
+
+func (t *tally) check(l *Limit, id, what string) {
+	a, _ := t.chain.assetNamed(l.Asset)
+	own, total, period := t.own[id], t.total(id), t.wallet.Rules.Period
+	if above := l.PerTransaction.exceededBy(own, a.Decimals); above && t.outbids() {
+		t.needsApprovers("this outbids what the wallet has signed, and exceeds the limit on one transaction's fee")
+	} else if above {
+		t.forbidden = cmp.Or(t.forbidden, t.forbid("%s %s is more than the limit of %s per transaction", a.format(own), what, l.PerTransaction))
+	}
+	if l.PerPeriod.exceededBy(total, a.Decimals) {
+		refusal := t.overBudget(id, a, l.PerPeriod, what)
+		t.exhausted = cmp.Or(t.exhausted, t.unlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
+	}
+	switch {
+	case t.bumpsUnapproved():
+	case l.ApprovalAbove.exceededBy(own, a.Decimals):
+		t.needsApprovers(fmt.Sprintf("it pays more than %s %s in one transaction", l.ApprovalAbove, l.Asset))
+	case l.ApprovalAfter.exceededBy(total, a.Decimals):
+		t.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", what, l.ApprovalAfter, l.Asset, period))
+	}
+}
+
+func (t *tally) checkParts(l *Limit, id string) {
+	a, _ := t.chain.assetNamed(l.Asset)
+	for _, p := range t.payments {
+		if t.chain.limitOf(p) != l {
+			continue
+		}
+		for _, part := range l.parts(&t.signing, p) {
+			switch id := id + part.suffix; {
+			case !part.cap.exceededBy(t.total(id), a.Decimals):
+			case !part.soft:
+				t.exhausted = cmp.Or(t.exhausted, t.overBudget(id, a, part.cap, part.words))
+			case !t.bumpsUnapproved():
+				t.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", part.words, part.cap, l.Asset, t.wallet.Rules.Period))
+			}
+		}
+	}
+}
+
+func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error {
+	return refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
+		t.Name, a.format(t.own[id]), what, decimalOf(t.state.windows.total(id), a.Decimals), limit, t.wallet.Rules.Period)
+}
+
+// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs
+// none either, whatever was spent since.
+func (d *decision) bumpsUnapproved() bool {
+	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
+	return counted && d.known.Rules == d.wallet.Revision && !d.known.approved()
+}
+
+// touchedLimits lists the limits that the payments count against.
+func (d *decision) touchedLimits() (all []*Limit, _ error) {
+	for _, p := range d.payments {
+		a, listed := d.chain.asset(p.Token)
+		l := d.chain.limitOf(p)
+		_, open := d.allowance(d.state, p)
+		switch {
+		case p.revokes() && (listed || open): // of another contract, the same bytes may approve the NFT with the number 0
+		case !listed:
+			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
+		case l == nil && p.Own:
+			return nil, d.forbid("no limit allows %s to the wallet's own addresses (to: %s)", a.Symbol, ToOwn)
+		case l == nil:
+			return nil, d.forbid("no limit allows %s to %s", a.Symbol, p.To)
+		case len(l.AllowLists) > 0 && d.state.AddressLists().firstWith(l.AllowLists, p.To) == "":
+			return nil, d.forbid("%s goes only to addresses in %s, and %s is not among them", a.Symbol, enumerate(l.AllowLists, "or"), p.To)
+		case !slices.Contains(all, l):
+			all = append(all, l)
+		}
+	}
+	return all, nil
+}
+
+// counted leaves out the allowances for the chain's batch contracts. Such a contract draws on one only in a batch, whose payments count.
+func (c chainView) counted(t *Transfer) []Payment {
+	if len(c.Batches) == 0 || t.Kind != KindTransfer {
+		return t.Payments
+	}
+	return slices.DeleteFunc(slices.Clone(t.Payments), func(p Payment) bool {
+		_, listed := c.asset(p.Token)
+		return listed && p.Allowance != NoAllowance && slices.Contains(c.Batches, p.To)
+	})
+}
+
+// group names a limit's destinations in a sentence.
+func (l *Limit) group() string {
+	switch {
+	case l.To[0] == ToAny:
+		return "any address"
+	case l.To[0] == ToOwn:
+		return "its own addresses"
+	case len(l.To) > 1:
+		return fmt.Sprintf("%s and %d more", l.To[0], len(l.To)-1)
+	}
+	return l.To[0]
+}
+
+// LimitUse is how much of a limit is spent inside the window.
+type LimitUse struct {
+	ChainID uint64
+	Asset   string
+	To      []string // nil for the limit on fees
+	Spent   Decimal
+	// PerPeriod and Remaining are empty if the limit has no cap, and WithoutApproval if no total needs approvers.
+	PerPeriod, Remaining, WithoutApproval Decimal
+}
+
+// use describes the limit whose running total has an id; that on fees if l is nil.
+func (c chainView) use(l *Limit, id string, total func(id string) *big.Int) LimitUse {
+	if l == nil {
+		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
+	}
+	a, _ := c.assetNamed(l.Asset)
+	spent := total(id)
+	free := l.ApprovalAfter.left(spent, a.Decimals)
+	for _, part := range l.parts(&signing{}, Payment{}) {
+		if left := part.cap.left(total(id+part.suffix), a.Decimals); part.soft && left.within(free, a.Decimals) {
+			free = left
+		}
+	}
+	return LimitUse{
+		ChainID: c.ChainID, Asset: l.Asset, To: l.To, Spent: decimalOf(spent, a.Decimals), PerPeriod: l.PerPeriod,
+		Remaining: l.PerPeriod.left(spent, a.Decimals), WithoutApproval: free,
+	}
+}
+
+// Uses lists a wallet's limits in the order of its rules, with those on fees, at the state's time.
+func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
+	for i := range w.Rules.Chains {
+		c := w.Account.Chain.view(&w.Rules.Chains[i])
+		for j := range c.Limits {
+			all = append(all, c.use(&c.Limits[j], w.total(c.ChainID, &c.Limits[j]), ws.state.windows.total))
+		}
+		all = append(all, c.use(nil, w.total(c.ChainID, nil), ws.state.windows.total))
+	}
+	return all
+}

@@ -1,0 +1,236 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"math/big"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// keptConsumed is how many of a transaction's inputs each of its withdrawal ids remembers. A batch can have 500 of both.
+const keptConsumed = 4
+
+// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
+type withdrawal struct {
+	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
+	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
+	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // its Index
+	Until  Time    `cbor:"4,keyasint,omitempty" level:"2"`
+	// Consumes is used up by every transaction with this id. It allows a replacement once the spend has left the window.
+	Consumes []string `cbor:"5,keyasint,omitempty" level:"3"`
+	// Confirmed is when the confirmation was issued that was accepted for it. That one stays valid for replacements.
+	Confirmed Time `cbor:"6,keyasint,omitempty" level:"3"`
+}
+
+func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
+
+// endID differs from that of any spend, whose id has one blank.
+func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
+
+func (u *withdrawal) put(s *State) {
+	if before, had := s.withdrawals.Get(u.id()); had {
+		u.Until, u.Confirmed = max(u.Until, before.Until), cmp.Or(u.Confirmed, before.Confirmed)
+		before.remove(s)
+	}
+	s.withdrawals.Set(u.id(), u)
+	u.link(s)
+}
+
+func (u *withdrawal) link(s *State) {
+	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
+	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(1))
+}
+
+func (u *withdrawal) remove(s *State) {
+	s.withdrawals.Delete(u.id())
+	s.windows.ends.Delete(u.endID())
+	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(-1))
+}
+
+func (u *withdrawal) expire(s *State) { u.remove(s) }
+
+func (s *restoration) restoreWithdrawal(u *withdrawal) error {
+	u.link(s.state)
+	return nil
+}
+
+// withdrawals lists the transfer's withdrawal id, or those of its payments.
+func (t *Transfer) withdrawals() (ids []string) {
+	if t.Withdrawal != "" {
+		ids = append(ids, t.Withdrawal)
+	}
+	for _, p := range t.Payments {
+		if p.Withdrawal != "" {
+			ids = append(ids, p.Withdrawal)
+		}
+	}
+	return ids
+}
+
+// checkWithdrawals refuses malformed ids of payments.
+func (t *Transfer) checkWithdrawals() error {
+	ids := t.withdrawals()
+	if t.Withdrawal != "" && len(ids) > 1 {
+		return invalid("give one withdrawal id for the transaction, or one for each payment, but not both")
+	}
+	slices.Sort(ids)
+	for i, id := range ids {
+		if !isWord(id, maxShort) {
+			return errWithdrawalID()
+		}
+		if err := validText("the withdrawal id", id, maxShort); err != nil {
+			return err
+		}
+		if i > 0 && id == ids[i-1] {
+			return invalid("two payments have the withdrawal id %s", id)
+		}
+	}
+	return nil
+}
+
+func errWithdrawalID() error {
+	return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
+}
+
+// bindWithdrawals ties the transaction's ids to the spend that it has joined at a time. Accepted is as in decision.
+func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, accepted map[string]Time) {
+	until := at.Add(w.Rules.Period)
+	if len(c.Confirmation.Signature) > 0 || slices.ContainsFunc(c.Confirmations, func(c Confirmation) bool { return len(c.Signature) > 0 }) {
+		until = max(until, at.Add(clockGrace+ConfirmationLife)) // until every confirmation that was issued for it so far has expired
+	}
+	for _, id := range c.Transfer.withdrawals() {
+		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
+		if s.FeatureLevel() >= WayOutLevel {
+			u.Consumes, u.Confirmed = slices.Clone(p.Consumes[:min(len(p.Consumes), keptConsumed)]), accepted[id]
+		}
+		u.put(s)
+	}
+}
+
+// byWithdrawal refuses a withdrawal id that belongs to transactions which this one does not replace. If their spend has left the window,
+// it narrows what this transaction counts as consuming, so that whatever joins it later excludes them too.
+func (d *decision) byWithdrawal() error {
+	for _, id := range d.Transfer.withdrawals() {
+		used, has := d.state.withdrawals.Get(inWallet(d.Name, id))
+		if !has || used.Spend == d.before.Index {
+			continue
+		}
+		d.consumes = slices.DeleteFunc(slices.Clone(d.after().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
+		switch {
+		case len(d.consumes) > 0:
+		case d.chain.family.exclusion == byBytes:
+			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both", used.ID)
+		default:
+			return d.forbid("withdrawal %s was signed already, with another nonce or other inputs", used.ID)
+		}
+	}
+	return nil
+}
+
+// confirmed checks the second service's signatures, if a limit demands them: one for the transfer, or one for each of its payments.
+func (d *decision) confirmed(l *Limit) error {
+	if len(l.ConfirmedBy) == 0 {
+		return nil
+	}
+	if len(d.Confirmations) == 0 {
+		return d.confirms(l, &d.Transfer, d.Confirmation, "this transfer")
+	}
+	for i, p := range d.Transfer.Payments {
+		if d.chain.limitOf(p) != l {
+			continue
+		}
+		if err := d.confirms(l, d.Transfer.Alone(i), d.Confirmations[i], "the payment to "+p.To); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) error {
+	if t.Withdrawal == "" || len(c.Signature) == 0 {
+		to := l.group()
+		if t != &d.Transfer {
+			to = t.Payments[0].To
+		}
+		return d.forbid("%s to %s needs a withdrawal id, and the signature of the service in confirmed_by", l.Asset, to)
+	}
+	text := t.ConfirmationText(d.state.cluster.ID, d.Name, c.IssuedAt)
+	if d.level < WayOutLevel {
+		text, d.confusable = t.paymentsText(d.state.cluster.ID, d.Name, c.IssuedAt), t.Owner() != ""
+	}
+	used, remembered := d.state.withdrawals.Get(inWallet(d.Name, t.Withdrawal))
+	switch issued := c.issued(); {
+	case !(warrant.Signature{Key: l.ConfirmedBy, Value: c.Signature}).Verifies([]byte(text)):
+		return d.forbid("the confirmation is not a signature by the service in confirmed_by over %s; conclave wallet check shows the text", what)
+	case issued.After(d.state.now.Add(clockGrace)):
+		return d.forbid("the confirmation is dated %s, and the cluster's time is %s", stamp(issued), stamp(d.state.now))
+	case d.known != nil, remembered && !issued.IsZero() && used.Confirmed == issued: // it is bound to a nonce or to inputs already
+	case !issued.Add(ConfirmationLife).After(d.state.now):
+		return d.forbid("the confirmation was issued at %s, and has expired", stamp(issued))
+	case !issued.Add(time.Second).After(d.wallet.ReleasedAt):
+		return d.forbid("the confirmation was issued before the wallet was released, so it may have been used in the entries that were lost")
+	}
+	if d.accepted == nil {
+		d.accepted = map[string]Time{}
+	}
+	d.accepted[t.Withdrawal] = c.issued()
+	return nil
+}
+
+// Confirmation is a second service's signature over Transfer.ConfirmationText.
+type Confirmation struct {
+	IssuedAt  int64  `cbor:"1,keyasint,omitempty"` // Unix seconds
+	Signature []byte `cbor:"2,keyasint,omitempty"` // as in warrant.Signature
+}
+
+// ConfirmationLife is how long after it was issued a confirmation is accepted: as long as approvers may take.
+const ConfirmationLife = RequestLife
+
+func (c Confirmation) issued() Time { return Time(c.IssuedAt * 1000) }
+
+func (c Confirmation) malformed() bool {
+	return c.IssuedAt < 0 || c.IssuedAt > int64(lastInstant)/1000 || len(c.Signature) > maxRecipient
+}
+
+// ConfirmationText is what a second service signs. It is lines of text, so that a ledger in any language can build it from its own
+// records. No field has a blank or a line break, so no two transfers have the same text.
+func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int64) string {
+	text := t.paymentsText(cluster, wallet, issuedAt)
+	if owner := t.Owner(); owner != "" {
+		text += "owner " + owner + "\n"
+	}
+	return text
+}
+
+// paymentsText is the ConfirmationText of feature level 2, which does not say whose tokens are paid.
+func (t *Transfer) paymentsText(cluster string, wallet KeyName, issuedAt int64) string {
+	b := fmt.Appendf(nil, "conclave/v1/withdrawal\ncluster %s\nwallet %s\nid %s\nissued %d\n", cluster, wallet, t.Withdrawal, issuedAt)
+	if t.From != "" {
+		b = fmt.Appendf(b, "chain %d\nfrom %s\n", t.ChainID, t.From)
+	}
+	for _, p := range t.Payments {
+		verb := "pay"
+		if p.Allowance != NoAllowance {
+			verb = "allow"
+		}
+		b = fmt.Appendf(b, "%s %s %s %s\n", verb, p.To, cmp.Or(p.Amount, "0"), cmp.Or(p.Token, "native"))
+	}
+	if t.Contract != "" {
+		b = fmt.Appendf(b, "%s %s %x\n", t.Kind, t.Contract, sha256.Sum256(t.Data))
+	}
+	return string(b)
+}
+
+// Alone is payment number i as a transfer of its own, with its withdrawal id. A ledger confirms that, and so need not know of batches.
+func (t *Transfer) Alone(i int) *Transfer {
+	one := *t
+	one.Payments, one.Withdrawal = t.Payments[i:i+1], t.Payments[i].Withdrawal
+	if t.Kind == KindBatch {
+		one.Kind, one.Contract, one.Method = KindTransfer, "", ""
+	}
+	return &one
+}
