@@ -64,7 +64,9 @@ func TestHotWallet(t *testing.T) {
 func TestWalletRules(t *testing.T) {
 	t.Parallel()
 	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "wallet-rules.md")
-	p.who("").ok(t, "pki", "issue", "--role", "user", "--name", "tara")
+	for _, name := range []string{"tara", "payouts"} {
+		p.who("").ok(t, "pki", "issue", "--role", "user", "--name", name)
+	}
 	p.who("").ok(t, "group", "add", "treasury", "tara")
 	p.write("customers.txt", b.Take("text"))
 	p.write("rules.yaml", b.Take("yaml"))
@@ -77,7 +79,7 @@ func TestWalletRules(t *testing.T) {
 	p.write("unlisted.json", fmt.Sprintf(tx, repeated("7"), ""))
 
 	p.sees(b, "wallet set-address-list", `^customers +allow +ethereum +2 `)
-	p.sees(b, "wallet address-list", `^customers +allow +ethereum +3 +0 +payouts$`, `^sanctions +deny +ethereum +1 `)
+	p.sees(b, "wallet address-list", `^customers +allow +ethereum +3 +0 +treasury/hot$`, `^sanctions +deny +ethereum +1 `)
 	p.sees(b, "wallet history", `,batch,payment,0.000000000000000002,ETH,0x3333.*,w-1042,`)
 	p.sees(b, "wallet sign", `on the deny list sanctions`)
 	p.sees(b, "wallet sign", `only to addresses in customers`)

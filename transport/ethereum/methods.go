@@ -40,26 +40,21 @@ func unknownMethod(name string) string {
 
 // options are what Web3Signer's methods have no place for. They come from the URL, or as an object after a method's own params.
 type options struct {
-	Wallet       string          `json:"wallet"`
-	Path         string          `json:"path"`
-	ToPath       string          `json:"to_path"`
-	Confirmation *confirmation   `json:"confirmation"`
-	Withdrawals  []*confirmation `json:"withdrawals"`
-}
-
-type confirmation struct {
-	WithdrawalID string `json:"withdrawal_id"`
-	IssuedAt     int64  `json:"issued_at"`
-	Signature    []byte `json:"signature"`
-	To           string `json:"to"`
-	Amount       string `json:"amount"`
-}
-
-func (c *confirmation) toPB() *vaultpb.Confirmation {
-	if c == nil {
-		return nil
-	}
-	return &vaultpb.Confirmation{WithdrawalId: c.WithdrawalID, IssuedAt: c.IssuedAt, Signature: c.Signature, To: c.To, Amount: c.Amount}
+	Wallet       string `json:"wallet"`
+	Path         string `json:"path"`
+	ToPath       string `json:"to_path"`
+	Confirmation *struct {
+		WithdrawalID string `json:"withdrawal_id"`
+		IssuedAt     int64  `json:"issued_at"`
+		Signature    []byte `json:"signature"`
+	} `json:"confirmation"`
+	Withdrawals []struct {
+		WithdrawalID string `json:"withdrawal_id"`
+		IssuedAt     int64  `json:"issued_at"`
+		Signature    []byte `json:"signature"`
+		To           string `json:"to"`
+		Amount       string `json:"amount"`
+	} `json:"withdrawals"`
 }
 
 func (o *options) read(param json.RawMessage) error {
@@ -76,9 +71,14 @@ func (o *options) read(param json.RawMessage) error {
 }
 
 func (o options) request() *vaultpb.SignTransactionRequest {
-	r := &vaultpb.SignTransactionRequest{Name: o.Wallet, Path: o.Path, ToPath: o.ToPath, Confirmation: o.Confirmation.toPB()}
+	r := &vaultpb.SignTransactionRequest{Name: o.Wallet, Path: o.Path, ToPath: o.ToPath}
+	if c := o.Confirmation; c != nil {
+		r.Confirmation = &vaultpb.Confirmation{WithdrawalId: c.WithdrawalID, IssuedAt: c.IssuedAt, Signature: c.Signature}
+	}
 	for _, w := range o.Withdrawals {
-		r.Withdrawals = append(r.Withdrawals, w.toPB())
+		r.Withdrawals = append(r.Withdrawals, &vaultpb.Confirmation{
+			WithdrawalId: w.WithdrawalID, IssuedAt: w.IssuedAt, Signature: w.Signature, To: w.To, Amount: w.Amount,
+		})
 	}
 	return r
 }

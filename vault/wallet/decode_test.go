@@ -191,7 +191,7 @@ func (careless) Decode(r Request) (chain.Decoded, error) {
 
 func TestWithoutANonceOnlyTheSameBytesCountOnce(t *testing.T) {
 	consumes := func(transaction string) []string {
-		return must(account{careless{}, "plain"}.decode("hot", Request{Transaction: []byte(transaction)})).Command.Consumes
+		return must(account{Account: careless{}, family: "plain"}.decode("hot", Request{Transaction: []byte(transaction)})).Command.Consumes
 	}
 	if first, repeat, other := consumes("a"), consumes("a"), consumes("b"); !slices.Equal(first, repeat) || slices.Equal(first, other) {
 		t.Errorf("a transaction consumes %v, its repeat %v, and another one %v", first, repeat, other)
