@@ -151,7 +151,8 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 			a.Contract = paid.Asset
 		}
 		p := Payment{Token: a.Contract, To: paid.To, Amount: UnitsOf(Decimal(paid.Amount).units(a.Decimals)), Own: paid.Own}
-		if p.Withdrawal = paid.Withdrawal; paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
+		p.Withdrawal = paid.Withdrawal
+		if paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
 			p.Allowance = AddsAllowance
 		}
 		c.Transfer.Payments = append(c.Transfer.Payments, p)

@@ -42,7 +42,8 @@ func TestHotWallet(t *testing.T) {
 	p.sees(b, "request show", `^ +chain: 1$`, `^ +sender: 0x`, `^ +pays: 7 ETH to 0x3333`, `^ +fee at most: 0.02 ETH$`)
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "wallet history", `4 ETH to 0x1111`, `7 ETH to 0x3333`)
-	p.sees(b, "wallet history", `^time,id,kind,entry,amount,asset,address,`, `,transfer,payment,7,ETH,0x3333.*,true,false$`, `,max_fee,0.00063,`)
+	p.sees(b, "wallet history", `^time,id,kind,entry,amount,asset,address,`,
+		`,transfer,payment,7,ETH,0x3333.*,true,false$`, `,max_fee,0.00063,`)
 
 	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
 	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +6 +any$`)

@@ -12,7 +12,7 @@ import (
 // TestABatchPaysOnTheChainWhatWasCounted has geth's ABI encoder write the calls, and its chain execute them.
 func TestABatchPaysOnTheChainWhatWasCounted(t *testing.T) {
 	c, other := start(t, "--nodes", "1"), common.HexToAddress("0x"+strings.Repeat("2", 40))
-	c.create("create hot --chain ethereum", strings.Replace(ethereumRules, "    limits:", fmt.Sprintf("    batches: [%q]\n    limits:", disperser), 1))
+	c.create("create hot --chain ethereum", ethereumRules+fmt.Sprintf("    batches: [%q]\n", disperser))
 	hot := common.HexToAddress(c.address("hot", ""))
 	chain, node, both := newDisperseChain(t, hot), c.dial(c.Nodes[0], ""), []common.Address{customer, other}
 	ids := object{"withdrawals": []object{{"withdrawal_id": "w2", "to": other}, {"withdrawal_id": "w1", "to": customer}}}

@@ -137,7 +137,8 @@ type ListPage struct {
 
 // Lists returns the address lists that a caller may read, or the named one with a page of its addresses. A list is readable like a key
 // of its name, and with any wallet that uses it.
-func (k *Keeper) Lists(ctx context.Context, c policy.Principal, name string, staged bool, after string, size int) (page ListPage, err error) {
+func (k *Keeper) Lists(ctx context.Context, c policy.Principal, name string, staged bool, after string, size int,
+) (page ListPage, err error) {
 	if size, err = control.PageSize(size); err != nil {
 		return page, err
 	}

@@ -30,7 +30,7 @@ func (a account) assign(c *fsm.SignTransfer, all []Withdrawal) error {
 			return p.To == to && p.Withdrawal == "" && (w.Amount == "" || w.Amount == p.Amount.Int().String())
 		})
 		if i < 0 {
-			return invalid("withdrawal %.130q fits no payment of the transaction: compare its destination, and its amount in the smallest unit", w.ID)
+			return invalid("withdrawal %.130q fits no payment: compare its destination, and its amount in the smallest unit", w.ID)
 		}
 		payments[i].Withdrawal, c.Confirmations[i] = w.ID, w.Confirmation
 	}

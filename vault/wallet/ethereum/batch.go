@@ -28,7 +28,8 @@ func batchPayments(c Call) (all []fsm.Payment, _ error) {
 	const field = "data"
 	ofToken, known := batchMethods[c.Method]
 	if !known {
-		return nil, refused(field, "%s is neither disperseEther, disperseToken nor disperseTokenSimple, and %s is a batch contract", c.Method, c.To)
+		return nil, refused(field, "%s is a batch contract, and %s is neither disperseEther, disperseToken nor disperseTokenSimple",
+			c.To, c.Method)
 	}
 	args, token, first := &arguments{field: field, data: c.Data[selectorSize:]}, "", 0
 	if ofToken {

@@ -26,7 +26,9 @@ const maxListFile = 64 << 20
 
 func addressListCommand(e *cli.Env) *cobra.Command {
 	var staged bool
-	c := &cobra.Command{Use: "address-list [NAME]", Short: "List the address lists, or print the addresses of one", Args: cobra.MaximumNArgs(1)}
+	c := &cobra.Command{
+		Use: "address-list [NAME]", Short: "List the address lists, or print the addresses of one", Args: cobra.MaximumNArgs(1),
+	}
 	c.Long = `List the address lists that you may see, or print the addresses of one, sorted and one to a line. A request for a large change
 has a SHA-256: it is that of the output with --staged.`
 	c.Flags().BoolVar(&staged, "staged", false, "print the addresses of the change that is staged")
