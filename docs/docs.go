@@ -18,7 +18,7 @@ type Section struct {
 // Contents lists every page once. README.md in this folder and "conclave help" are made from it.
 var Contents = []Section{
 	{"Start", "start", []string{
-		"quick-start", "concepts", "first-cluster", "glossary",
+		"install", "quick-start", "concepts", "first-cluster", "glossary",
 	}},
 	{"Guides: using keys", "guides", []string{
 		"use-keys", "classes", "import-export", "files", "hot-wallet", "wallet-rules", "bulk", "programs", "rest", "console",
@@ -64,6 +64,8 @@ var Contents = []Section{
 
 // Aliases maps other words that "conclave help" accepts to their pages: topics of earlier releases, and terms that readers look for.
 var Aliases = map[string]string{
+	"windows":      "install",
+	"macos":        "install",
 	"lease":        "concepts",
 	"revocation":   "concepts",
 	"limits":       "security-model",

@@ -4,8 +4,9 @@
 #
 #   CONCLAVE_RELEASE_KEY=~/.ssh/release ./scripts/release.sh       signs with an SSH key (for verifying, see SECURITY.md)
 #   ./scripts/release.sh --trial                                   any commit, and neither a key nor the network; GOTOOLCHAIN=local spares it the Go of go.mod
-#   ./scripts/release.sh --trial --target deb                      only that target: amd64, arm64, amd64_fips, deb or sbom; repeatable
+#   ./scripts/release.sh --trial --target deb                      only that target; repeatable
 #
+# The targets are amd64, arm64, amd64_fips and deb for Linux, windows_amd64, windows_arm64, darwin_amd64, darwin_arm64, and sbom.
 # The number is in cmd/internal/process/version/VERSION. Go needs three parts in a tag, so release 0.4 has the tag v0.4.0.
 # CONCLAVE_VULNDB=file:///FOLDER is a copy of the vulnerability database, where vuln.go.dev cannot be reached: golang.org/x/vulndb has one in data/osv.
 set -euo pipefail
@@ -14,7 +15,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 say() { printf '%s\n' "release: $*" >&2; }
 die() { say "$*"; exit 1; }
-usage() { say "$*"; sed -n '2,10s/^# \{0,1\}//p' scripts/release.sh >&2; exit 2; }
+usage() { say "$*"; sed -n '2,11s/^# \{0,1\}//p' scripts/release.sh >&2; exit 2; }
 
 trial= targets=
 while [ $# -gt 0 ]; do
@@ -23,7 +24,7 @@ while [ $# -gt 0 ]; do
     --target)
       shift
       case ${1:-} in
-        amd64 | arm64 | amd64_fips | deb | sbom) targets+=" $1 " ;;
+        amd64 | arm64 | amd64_fips | deb | sbom | windows_amd64 | windows_arm64 | darwin_amd64 | darwin_arm64) targets+=" $1 " ;;
         *) usage "there is no target '${1:-}'" ;;
       esac ;;
     *) usage "unknown argument '$1'" ;;
@@ -31,6 +32,10 @@ while [ $# -gt 0 ]; do
   shift
 done
 wanted() { [[ -z $targets || $targets == *" $1 "* ]]; }
+
+if wanted windows_amd64 || wanted windows_arm64; then
+  command -v zip >/dev/null || die "the archives for Windows need the program zip"
+fi
 
 version=$(<cmd/internal/process/version/VERSION)
 tag=v$(sed -E 's/^([0-9]+[.][0-9]+)(-|$)/\1.0\2/' <<<"$version")
@@ -56,6 +61,17 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 still() { find "$1" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +; } # all files below a folder get the commit's time
+
+# pack_tar NAME and pack_zip NAME make an archive of a folder in $work, which depends on nothing but its files.
+pack_tar() {
+  still "$work/$1"
+  tar --sort=name --owner=0 --group=0 --numeric-owner --format=gnu -C "$work" -c "$1" | gzip -n -9 >"$out/$1.tar.gz"
+}
+pack_zip() {
+  still "$work/$1"
+  (cd "$work" && find "$1" -type f | sort | ZIPOPT='' zip -q -X -9 "$1.zip" -@)
+  mv "$work/$1.zip" "$out"
+}
 
 # A release with a known vulnerability in code that the program contains is not made: raise the dependency, or the toolchain, in go.mod. Some have no mended version,
 # or cannot be reached; then CONCLAVE_VULNREASON names each and says why, and users read it above the report.
@@ -92,8 +108,24 @@ for kind in amd64 arm64 amd64_fips; do
   install -m 0644 README.md LICENSE SECURITY.md scripts/package/conclave.service scripts/package/node.yaml "$dir"
   install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$dir"
   cp -r "$work/docs/man1" "$work/docs/commands.md" "$dir"
-  still "$dir"
-  tar --sort=name --owner=0 --group=0 --numeric-owner --format=gnu -C "$work" -c "$name" | gzip -n -9 >"$out/$name.tar.gz"
+  pack_tar "$name"
+done
+
+# No node runs on these systems, so their archives have neither its settings nor its service.
+for kind in {windows,darwin}_{amd64,arm64}; do
+  wanted "$kind" || continue
+  name=conclave_${version}_$kind
+  dir=$work/$name
+  install -d "$dir"
+  install -m 0644 README.md LICENSE SECURITY.md "$work/docs/commands.md" "$dir"
+  if [[ $kind == windows_* ]]; then
+    GOOS=windows GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave.exe"
+    pack_zip "$name"
+  else
+    GOOS=darwin GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave"
+    cp -r "$work/docs/man1" "$dir"
+    pack_tar "$name"
+  fi
 done
 
 # The Debian package is for this machine's kind. Its program has PKCS#11, which needs glibc.

@@ -4,8 +4,9 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"syscall"
 
-	"golang.org/x/sys/unix"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // aheadPart of the reserve's size is allocated for each file beyond its end: 8 MiB. On a disk of 64 MiB, where it is a tenth of that, it was enough for 670 orders.
@@ -59,7 +60,7 @@ func allocate(path string, has, ahead int64) int64 {
 		return has
 	}
 	// From the beginning: bbolt's file has holes, because it grows by truncation.
-	if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+ahead); err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
+	if err := system.AllocateAhead(f, info.Size()+ahead); err != nil && !errors.Is(err, syscall.EOPNOTSUPP) {
 		return 0 // it is tried again
 	}
 	return info.Size() + ahead

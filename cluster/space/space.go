@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -82,7 +82,7 @@ type Report struct {
 // Open looks at the disk and makes the reserve if there is space for it. On a disk that is full it gives out of the reserve what a start needs.
 func Open(cfg Config) (*Disk, error) {
 	if cfg.Measure == nil {
-		cfg.Measure = measure
+		cfg.Measure = system.DiskSpace
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -96,7 +96,7 @@ func Open(cfg Config) (*Disk, error) {
 		return nil, errors.Join(fmt.Errorf("the reserve for a full disk: %w", err), f.Close())
 	}
 	d := &Disk{cfg: cfg, file: f, held: info.Size()}
-	if blocks := info.Sys().(*syscall.Stat_t).Blocks * 512; blocks < d.held { // a copy, which has holes
+	if inode, _ := system.InodeOf(info); inode.Allocated < d.held { // a copy, which has holes
 		d.held = 0
 	}
 	d.look(time.Now())
@@ -105,14 +105,6 @@ func Open(cfg Config) (*Disk, error) {
 
 // Limit is the number of free bytes below which a disk of a size is nearly full.
 func Limit(total uint64) uint64 { return min(lowBytes, total/lowPart) }
-
-func measure(dir string) (free, total uint64, err error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
-		return 0, 0, err
-	}
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), nil
-}
 
 // Run watches the disk until ctx ends.
 func (d *Disk) Run(ctx context.Context) error {
@@ -190,7 +182,7 @@ func (d *Disk) Scarce(leave Share) bool {
 // Full reports whether a write failed for want of space, and nothing else: what a failed fsync has lost is not known.
 func Full(err error) bool {
 	var path *fs.PathError
-	return (errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)) && errors.As(err, &path) && path.Op != "sync"
+	return (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) && errors.As(err, &path) && path.Op != "sync"
 }
 
 func (d *Disk) piece() int64 { return max(d.want/pieces, block) }
@@ -247,7 +239,7 @@ func (d *Disk) look(now time.Time) {
 
 // fill makes the reserve whole. Its blocks are allocated and never written.
 func (d *Disk) fill() {
-	err := unix.Fallocate(int(d.file.Fd()), 0, 0, d.want)
+	err := system.Allocate(d.file, d.want)
 	if err == nil {
 		d.held, d.mute = d.want, false
 		return

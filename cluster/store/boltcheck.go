@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/conclave-vault/conclave/vault/files/filelock"
 )
 
 // CheckBolt reads the structure of a bbolt file that raft's log lies in, before bbolt does: that maps the file, follows whatever it finds there, and a page that is not what
@@ -53,8 +53,8 @@ func CheckBolt(path string) (older bool, err error) {
 // lockFile waits for bbolt's lock: nobody writes meanwhile. It goes with the descriptor.
 func lockFile(f *os.File) error {
 	for end := time.Now().Add(lockWait); ; time.Sleep(lockWait / 20) {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if !errors.Is(err, unix.EWOULDBLOCK) {
+		err := filelock.Try(f)
+		if !errors.Is(err, filelock.ErrHeld) {
 			return err
 		}
 		if time.Now().After(end) {

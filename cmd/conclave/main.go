@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/process/version"
+	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 )
 
 // more is a command that only some builds have.
@@ -34,6 +35,7 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // whatever does not end at the first signal, the second one ends
+	terminal.Prepare()
 	return cli.Run(ctx, deps(), os.Args[1:])
 }
 

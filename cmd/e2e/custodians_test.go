@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -22,8 +23,9 @@ import (
 
 // sitter is a person at a terminal of 80 × 24, with a folder of his own and nothing in the environment.
 type sitter struct {
-	t   *testing.T
-	dir string
+	t       *testing.T
+	dir     string
+	program string // the one for Windows, under Wine; empty: the one under test
 
 	cmd    *harness.Process
 	keys   *os.File
@@ -55,7 +57,7 @@ func (o *sitter) runs(args ...string) *sitter {
 	tty, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	o.must(err)
 	defer tty.Close()
-	cmd, closed := exec.Command(program, args...), make(chan struct{})
+	cmd, closed := exec.Command(cmp.Or(o.program, program), args...), make(chan struct{})
 	cmd.Dir, cmd.Env = o.dir, []string{"HOME=" + o.dir, "TMPDIR=" + o.dir, "NO_COLOR=1"}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = tty, tty, tty, &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	process, err := harness.Start(cmd)
@@ -72,6 +74,9 @@ func (o *sitter) runs(args ...string) *sitter {
 			}
 			o.mu.Lock()
 			o.screen += strings.ReplaceAll(string(b[:n]), "\r", "")
+			if o.program != "" {
+				o.screen = wineDrawing.Replace(o.screen)
+			}
 			o.mu.Unlock()
 		}
 	}()

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Makes two trial releases of what is here, committed or not, in two places and by two different shells: they must be the same files. Then does with them what a user does.
 #
-#   ./scripts/package/test.sh deb    leaves out the archives and the SBOM, and so compiles for one platform instead of four
+#   ./scripts/package/test.sh deb    leaves out the archives and the SBOM, and so compiles for one platform instead of eight
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 die() { echo "release test: $*" >&2; exit 1; }
 
 case $* in
-  '') only=() archives=(amd64 arm64 amd64_fips) ;;
-  deb) only=(--target deb) archives=() ;;
+  '') only=() archives=(amd64 arm64 amd64_fips) clients=({windows,darwin}_{amd64,arm64}) ;;
+  deb) only=(--target deb) archives=() clients=() ;;
   *) die "the only argument is deb" ;;
 esac
 
@@ -59,7 +59,7 @@ again() {
 }
 again --target deb
 [ "$(wc -l <"$dir/sums")" -eq 2 ] || die "--target deb made more than the package and the vulnerability report: $(cat "$dir/sums")"
-[ $# -gt 0 ] || CONCLAVE_VULNDB='' again --target amd64 --target arm64 --target amd64_fips --target sbom
+[ $# -gt 0 ] || CONCLAVE_VULNDB='' again --target amd64 --target arm64 --target amd64_fips --target sbom $(printf -- '--target %s ' "${clients[@]}")
 LC_ALL=C sort -k 2 "$dir/sums" | diff "$a/dist/SHA256SUMS" - || die "the same commit made two different releases"
 
 cd "$a/dist"
@@ -76,6 +76,18 @@ for kind in "${archives[@]}"; do
   go version -m "$dir/$name/conclave" | grep -q "GOARCH=$arch" || die "$name has a program for another machine"
   [ "$arch" != "$(go env GOARCH)" ] || has_version "$dir/$name/conclave"
   [ "$kind" != "$(go env GOARCH)_fips" ] || "$a/scripts/package/fips.sh" "$dir/$name/conclave"
+done
+for kind in "${clients[@]}"; do
+  name=conclave_${version}_$kind
+  if [[ $kind == windows_* ]]; then
+    unzip -Z1 "$name.zip" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave.exe}
+    unzip -q "$name.zip" -d "$dir"
+  else
+    tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave,man1/conclave.1.gz}
+    tar -xzf "$name.tar.gz" -C "$dir"
+  fi
+  [ "$(go version -m "$dir/$name"/conclave* | grep -cE "GOOS=${kind%_*}|GOARCH=${kind#*_}")" -eq 2 ] ||
+    die "$name has a program for another machine"
 done
 deb=./conclave_${version}_$(dpkg --print-architecture).deb
 [ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"

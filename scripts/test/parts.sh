@@ -219,7 +219,10 @@ part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/
 
 part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
   files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/'
-part_release() { ./scripts/package/test.sh; }
+part_release() {
+  ./scripts/packages.sh install zip unzip
+  ./scripts/package/test.sh
+}
 
 # engine succeeds if a Docker engine answers; else it says why not.
 engine() {
@@ -256,6 +259,21 @@ part_portable() {
   go vet ./hsm/... ./cmd/...
   gotest -skip '^TestSoak$' ./hsm/... ./cmd/internal/token
   GOEXPERIMENT=runtimesecret gotest -run 'TestConformance/(use|drain|concurrent_use|decryption|swaps)|TestNothingOfAKeyIsLeft' ./hsm/soft
+}
+
+# After every change, TestTheProgramIsWellTypedOnEverySystem finds what would not compile, without compiling. This part takes minutes.
+# The tests are written for Linux, so an overlay hides them from go vet.
+part systems "go vet has no complaint about the program for Windows and macOS" slice=8 lane=back files='.*_(windows|darwin|unix|other)\.go$'
+part_systems() {
+  local target
+  export CGO_ENABLED=0
+  find "$PWD" -path "$PWD/.*" -prune -o -name '*_test.go' ! -name '*_windows_test.go' -printf '"%p": ""\n' |
+    paste -sd , | sed 's/.*/{"Replace": {&}}/' >"$work/untested.json"
+  for target in windows/amd64 darwin/arm64; do
+    export GOOS=${target%/*} GOARCH=${target#*/}
+    go build -o /dev/null ./cmd/conclave
+    go vet -overlay "$work/untested.json" $(go list -deps ./cmd/conclave | grep "^$module/")
+  done
 }
 
 part soaks "tokens with thousands of open keys leak nothing" slice=2 covers='hsm/(soft|pkcs11)/'

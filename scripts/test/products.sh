@@ -43,6 +43,10 @@ part restic "restic stores scheduled backups, and lets old ones expire" slice=18
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" slice=18 \
   package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="sealed-keystore" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
   covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"
+part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and approves, and a Windows client uses keys" slice=8 \
+  package=cmd/e2e tests="TestAWindowsUser" pages="install" \
+  install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
+  covers="vault/system/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
 part certbot "certbot gets certificates from conclave-acme" slice=19 \
   package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
 part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" slice=20 \

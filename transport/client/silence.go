@@ -74,7 +74,7 @@ func silentLast(endpoints []*endpoint) {
 
 // silenceFile is an empty file whose modification time is that of the silence. Processes therefore need no lock to share it.
 func (c *Client) silenceFile(address string) string {
-	return filepath.Join(c.cfg.SilenceDir, url.PathEscape(address))
+	return filepath.Join(c.cfg.SilenceDir, url.QueryEscape(address)) // PathEscape leaves the colon, which Windows reserves
 }
 
 // saveSilence ignores errors: without the file, the next process only waits again.

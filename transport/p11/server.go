@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -185,10 +186,6 @@ func peer(conn net.Conn) (pid, uid int, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	var who *syscall.Ucred
-	closed := raw.Control(func(fd uintptr) { who, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED) })
-	if err := errors.Join(closed, err); err != nil {
-		return 0, 0, err
-	}
-	return int(who.Pid), int(who.Uid), nil
+	closed := raw.Control(func(fd uintptr) { pid, uid, err = system.Peer(fd) })
+	return pid, uid, errors.Join(closed, err)
 }

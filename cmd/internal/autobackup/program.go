@@ -9,10 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // command is a program that takes each file on its standard input, as "restic backup --stdin" does. It keeps and removes them as it was told.
@@ -49,8 +49,8 @@ func (c command) put(ctx context.Context, name string, write func(context.Contex
 	var said tail
 	p := exec.CommandContext(ctx, args[0], args[1:]...)
 	p.Env, p.Stdin, p.Stdout, p.Stderr = environment, in.File, &said, &said
-	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // all that it starts is cancelled with it
-	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
+	system.OwnGroup(p) // all that it starts is cancelled with it
+	p.Cancel = func() error { return system.Kill(-p.Process.Pid) }
 	p.WaitDelay = time.Second
 	if err := p.Start(); err != nil {
 		return fmt.Errorf("backup.command: %w", err)

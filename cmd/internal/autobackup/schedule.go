@@ -17,13 +17,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -359,11 +359,12 @@ func (s *Schedule) mounted() (string, error) {
 }
 
 func device(path string) (uint64, error) {
-	var s unix.Stat_t
-	if err := unix.Stat(path, &s); err != nil {
-		return 0, &fs.PathError{Op: "stat", Path: path, Err: err}
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0, err
 	}
-	return s.Dev, nil
+	inode, _ := system.InodeOf(info)
+	return inode.Device, nil
 }
 
 // patience is how long a node that stops waits for a backup to notice.

@@ -68,11 +68,10 @@ func sameCluster(a, b []byte) bool {
 
 // ReadableAs gives a new file the mode, owner and group of the one that it is to replace, so that the same users can read it.
 func ReadableAs(draft, present string) error {
-	was, err := os.Stat(present)
-	if err = errors.Join(err, OwnedAs(draft, present)); err != nil {
+	if err := OwnedAs(draft, present); err != nil {
 		return err
 	}
-	return os.Chmod(draft, was.Mode().Perm())
+	return wholefile.CopyPermissions(draft, present)
 }
 
 // TakePlace moves a file over another, which may be at the end of a link.
@@ -81,5 +80,5 @@ func TakePlace(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return os.Rename(from, to)
+	return wholefile.Rename(from, to)
 }

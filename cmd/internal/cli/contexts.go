@@ -32,7 +32,7 @@ func isContextName(s string) bool {
 }
 
 // ErrNoHome means that the environment names no directory for the contexts.
-var ErrNoHome = errors.New("neither HOME nor XDG_CONFIG_HOME is an absolute path, so contexts cannot be stored")
+var ErrNoHome = errors.New("neither " + here.config.variable + " nor XDG_CONFIG_HOME is an absolute path, so contexts cannot be stored")
 
 // Context names a cluster and the credentials for it. It holds absolute paths and no file contents, so it has no secret, and it follows
 // files that are renewed in place. With neither a certificate nor a token, commands use the session of conclave login.
@@ -116,7 +116,7 @@ func (all *Contexts) Remove(name string) error {
 
 // contextsFile is empty if there is no home. A relative directory is ignored, or the working directory would choose the cluster.
 func contextsFile(getenv func(string) string) string {
-	for _, dir := range []string{getenv("XDG_CONFIG_HOME"), filepath.Join(getenv("HOME"), ".config")} {
+	for _, dir := range []string{getenv("XDG_CONFIG_HOME"), here.config.path(getenv)} {
 		if filepath.IsAbs(dir) {
 			return filepath.Join(dir, "conclave", "contexts.yaml")
 		}

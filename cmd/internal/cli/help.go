@@ -99,6 +99,9 @@ func (e *Env) addManual(root *cobra.Command, wide int) {
 func howTo(c *cobra.Command, wide int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage:\n  %s\n", strings.ReplaceAll(strings.TrimSpace(wrapped(call(c), wide-6)), "\n", "\n      "))
+	if NeedsLinux(c) {
+		b.WriteString("\nThis command needs Linux.\n")
+	}
 	if len(c.Aliases) > 0 {
 		fmt.Fprintf(&b, "\nAlso called: %s\n", strings.Join(c.Aliases, ", "))
 	}

@@ -296,7 +296,7 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 		e.Say("  usage: %s", call(cmd))
 	}
 	if try := e.next(cmd, err); try != "" {
-		e.Say("  try: %s", e.named(cmd, try))
+		e.Say("  try: %s", here.hint(e.named(cmd, try)))
 	}
 }
 

@@ -2,13 +2,15 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 
 	"golang.org/x/term"
+
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // paged has a pager show what run writes, so that its beginning does not leave the screen. Like git it takes $PAGER, or less, which ends at once if
@@ -22,8 +24,8 @@ func (e *Env) paged(run func() error) error {
 	if _, err := exec.LookPath(strings.Fields(program)[0]); err != nil {
 		return run()
 	}
-	e.Look() // at the terminal, before a pipe takes its place
-	pager := exec.Command("sh", "-c", program)
+	e.Look()                                             // at the terminal, before a pipe takes its place
+	pager := system.Shell(context.Background(), program) // Ctrl-C is for the pager
 	pager.Stdout, pager.Stderr = out, os.Stderr
 	if e.Deps.Getenv("LESS") == "" {
 		pager.Env = append(os.Environ(), "LESS=FRX")
@@ -42,9 +44,9 @@ func (e *Env) paged(run func() error) error {
 	}
 	err = run()
 	e.Deps = deps
-	_ = in.Close()                     // the pager may have gone
-	_ = pager.Wait()                   // and its exit code says nothing of the command
-	if errors.Is(err, syscall.EPIPE) { // the person has seen enough
+	_ = in.Close()                            // the pager may have gone
+	_ = pager.Wait()                          // and its exit code says nothing of the command
+	if errors.Is(err, system.ErrBrokenPipe) { // the person has seen enough
 		return nil
 	}
 	return err

@@ -139,6 +139,7 @@ func (e *Env) frame(c *cobra.Command) {
 	if run == nil {
 		return
 	}
+	e.refuseWithoutLinux(c)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		allowDays(f)
 		if _, list := f.Value.(pflag.SliceValue); !list && f.NoOptDefVal == "" && c.Root().PersistentFlags().Lookup(f.Name) != f {

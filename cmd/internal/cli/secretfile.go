@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // privatePEM finds a key anywhere in a file: tools write parameters, attributes or a chain before it.
@@ -34,7 +35,7 @@ func MayReplace(path string) error {
 
 // holdsSecret reports whether a file looks like one that nobody can make again. A raw secret, or a PIN, cannot be told from other bytes.
 func holdsSecret(path string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if info, err := os.Stat(path); err != nil || !wholefile.IsFile(info) {
 		return false
 	}
 	f, err := os.Open(path)

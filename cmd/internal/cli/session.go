@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -28,10 +29,7 @@ func StateFile(e *Env, ca []byte, what string) string {
 
 // statePath returns where commands keep something for later commands; empty if there is no home.
 func (e *Env) statePath(name string) string {
-	dir := e.Getenv("XDG_STATE_HOME")
-	if home := e.Getenv("HOME"); dir == "" && home != "" {
-		dir = filepath.Join(home, ".local", "state")
-	}
+	dir := cmp.Or(e.Getenv("XDG_STATE_HOME"), here.state.path(e.Getenv))
 	if dir == "" {
 		return ""
 	}
@@ -41,13 +39,13 @@ func (e *Env) statePath(name string) string {
 // Exports are the lines by which a shell uses a certificate. The files are named so that the lines work in every folder.
 func Exports(addresses, ca, certificate, key string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "export CONCLAVE_ADDR='%s'\n", addresses)
+	b.WriteString(here.export("CONCLAVE_ADDR", addresses) + "\n")
 	for _, f := range [][2]string{{"CACERT", ca}, {"CERT", certificate}, {"KEY", key}} {
 		path := f[1]
 		if whole, err := filepath.Abs(path); err == nil {
 			path = whole
 		}
-		fmt.Fprintf(&b, "export CONCLAVE_%s='%s'\n", f[0], strings.ReplaceAll(path, "'", `'\''`))
+		b.WriteString(here.export("CONCLAVE_"+f[0], path) + "\n")
 	}
 	return b.String()
 }

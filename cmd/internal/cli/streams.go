@@ -11,11 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -175,11 +175,11 @@ func OwnedAs(draft, present string) error {
 	if err != nil {
 		return err
 	}
-	had, known := was.Sys().(*syscall.Stat_t)
-	if has, ok := is.Sys().(*syscall.Stat_t); known && ok && (has.Uid != had.Uid || has.Gid != had.Gid) {
-		if err := os.Chown(draft, int(had.Uid), int(had.Gid)); err != nil {
+	had, known := system.InodeOf(was)
+	if has, ok := system.InodeOf(is); known && ok && (has.UID != had.UID || has.GID != had.GID) {
+		if err := os.Chown(draft, had.UID, had.GID); err != nil {
 			return fmt.Errorf("%s belongs to user %d and group %d, and its replacement cannot be given that ownership: "+
-				"run this as that user, or as root (%w)", present, had.Uid, had.Gid, err)
+				"run this as that user, or as root (%w)", present, had.UID, had.GID, err)
 		}
 	}
 	return nil

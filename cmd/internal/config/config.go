@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/softfile"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Config of a node. The comments of its fields, and of the structs in them, become docs/reference/settings.md.
@@ -323,11 +323,11 @@ func checkOwner(dir string, uid uint32) error {
 	if err != nil {
 		return nil // whoever writes there says so
 	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || stat.Uid == uid {
+	stat, ok := system.InodeOf(info)
+	if !ok || stat.UID == int(uid) {
 		return nil
 	}
-	name := strconv.Itoa(int(stat.Uid))
+	name := strconv.Itoa(stat.UID)
 	if u, err := user.LookupId(name); err == nil {
 		name = u.Username
 	}

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/filelock"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // The names in the guide's directory.
@@ -125,7 +125,7 @@ func (g *Guide) openDirectory() error {
 		return err
 	}
 	// Anyone who can write here can replace the key whose fingerprint the operator reads to the custodians.
-	if owner, ok := info.Sys().(*syscall.Stat_t); info.Mode().Perm()&0o022 != 0 || ok && int(owner.Uid) != os.Geteuid() {
+	if owner, ok := system.InodeOf(info); info.Mode().Perm()&0o022 != 0 || ok && owner.UID != os.Geteuid() {
 		return invalid(fmt.Sprintf("other users can write to %s: give --guide a new directory, or one that only you can write to", dir))
 	}
 	if info, err := os.Stat(g.path(finishedFile)); err == nil {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // lockPlace locks the directory of the lifecycle log until the process ends, and names that lock. So a later process with the same name knows that this one has ended.
@@ -31,12 +31,13 @@ func (n *node) lockPlace() string {
 		n.log.Debug("the data directory is not locked; after a crash, what waits for this node's decryptions without a quorum waits for their end", "err", err)
 		return ""
 	}
-	return placeName(kernel, info.Sys().(*syscall.Stat_t), born(dir))
+	inode, _ := system.InodeOf(info)
+	return placeName(kernel, inode, born(dir))
 }
 
 // bootID is Linux's. Other systems have no place.
 const bootID = "/proc/sys/kernel/random/boot_id"
 
-func placeName(kernel []byte, dir *syscall.Stat_t, born string) string {
-	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %s", kernel, dir.Dev, dir.Ino, born)))
+func placeName(kernel []byte, dir system.Inode, born string) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %s", kernel, dir.Device, dir.Number, born)))
 }

@@ -1,19 +1,20 @@
 package node
 
 import (
-	"syscall"
 	"testing"
+
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // TestAnImageOfTheDiskIsAnotherPlace: it has the directory's inode and birth time, and its original may be running.
 func TestAnImageOfTheDiskIsAnotherPlace(t *testing.T) {
 	t.Parallel()
-	dir := syscall.Stat_t{Dev: 1, Ino: 7}
-	original := placeName([]byte("one boot"), &dir, "1.0")
-	if placeName([]byte("another"), &dir, "1.0") == original {
+	dir := system.Inode{Device: 1, Number: 7}
+	original := placeName([]byte("one boot"), dir, "1.0")
+	if placeName([]byte("another"), dir, "1.0") == original {
 		t.Error("on another machine it has the same name")
 	}
-	if dir.Dev++; placeName([]byte("one boot"), &dir, "1.0") == original {
+	if dir.Device++; placeName([]byte("one boot"), dir, "1.0") == original {
 		t.Error("mounted beside the original it has the same name")
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -25,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Limits of the health socket. Whoever asks is on this machine and wants to know it quickly; two PINs fit into a message.
@@ -152,12 +152,12 @@ func withSocket(dataDir string, use func(*net.UnixAddr) error) error {
 	if len(path) <= maxSocketPath {
 		return use(&net.UnixAddr{Net: "unix", Name: path})
 	}
-	fd, err := unix.Open(dataDir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	dir, err := system.OpenPath(dataDir)
 	if err != nil {
-		return &os.PathError{Op: "open", Path: dataDir, Err: err}
+		return err
 	}
-	defer unix.Close(fd)
-	err = use(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", fd, datadir.HealthFile)})
+	defer func() { _ = dir.Close() }()
+	err = use(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), datadir.HealthFile)})
 	if err != nil {
 		return fmt.Errorf("%s is longer than the limit of %d bytes for a socket path, so it is reached through /proc: %w",
 			path, maxSocketPath, err)

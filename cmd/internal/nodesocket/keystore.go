@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"log/slog"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/fxamacker/cbor/v2"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -43,7 +43,7 @@ func devicesDigest(cfg config.Config) [sha256.Size]byte {
 // SealKeystore has the running node seal its keystore to the configured device, and returns the token's new model name.
 func SealKeystore(ctx context.Context, cfg config.Config) (model string, err error) {
 	conn, err := connectHealth(ctx, cfg.DataDir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return "", kind.New(kind.Unavailable, "the node is not running; start it with this configuration, then run this command again", nil)
 	}
 	if err != nil {

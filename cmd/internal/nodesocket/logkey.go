@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"syscall"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -24,7 +24,7 @@ const logKeyService, logKeyMethod = "conclave.node.Logs", "Key"
 // AskLogKey asks the node if it runs, and else its token.
 func AskLogKey(ctx context.Context, cfg config.Config) (_ *logkey.Secret, err error) {
 	conn, err := connectHealth(ctx, cfg.DataDir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return nil, err

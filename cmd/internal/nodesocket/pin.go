@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"log/slog"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -75,7 +75,7 @@ type runningToken struct{ conn *grpc.ClientConn }
 // Running connects to the node of a configuration; it returns nil if that node does not run. The function closes the connection.
 func Running(ctx context.Context, cfg config.Config) (token.PINChanger, func() error, error) {
 	conn, err := connectHealth(ctx, cfg.DataDir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, func() error { return nil }, nil
 	}
 	if err != nil {

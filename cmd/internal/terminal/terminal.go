@@ -10,10 +10,10 @@ import (
 	"os"
 	"strings"
 
-	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -52,7 +52,7 @@ func Await[T any](ctx context.Context, wait func() (T, error)) (T, error) {
 // Write runs a write to path. A pipe or device may take nothing for ever, and then the write ends with ctx, as Await's wait does. A file is
 // always written to its end, so that no draft stays.
 func Write(ctx context.Context, path string, write func() error) error {
-	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() {
+	if info, err := os.Stat(path); err != nil || wholefile.IsFile(info) {
 		return write()
 	}
 	_, err := Await(ctx, func() (struct{}, error) { return struct{}{}, write() })
@@ -62,9 +62,15 @@ func Write(ctx context.Context, path string, write func() error) error {
 	return err
 }
 
+// device is the user's terminal. On Unix its keyboard and its screen are one file.
+type device struct{ in, out *os.File }
+
+func (d *device) Read(b []byte) (int, error)  { return d.in.Read(b) }
+func (d *device) Write(b []byte) (int, error) { return d.out.Write(b) }
+
 // open opens the terminal even if stdin and stderr are redirected.
-func open(question string) (*os.File, error) {
-	tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
+func open(question string) (*device, error) {
+	tty, err := openDevice()
 	if err != nil {
 		return nil, kind.New(kind.InvalidArgument, "there is no terminal to ask on: "+question, map[string]string{kind.MetaTry: "give a file or a file descriptor instead (see --help)"})
 	}
@@ -80,20 +86,20 @@ func Secret(ctx context.Context, question string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer tty.Close()
-	before, err := term.MakeRaw(int(tty.Fd()))
+	defer tty.close()
+	before, err := term.MakeRaw(int(tty.in.Fd()))
 	if err != nil {
 		return nil, fmt.Errorf("preparing the terminal: %w", err)
 	}
 	// Ceremonies ask one question after the other, and compute between them. What was typed before this one stood there answers nothing that the person has read.
-	_ = unix.IoctlSetInt(int(tty.Fd()), unix.TCFLSH, unix.TCIFLUSH) // fails only where there is no terminal, and then asking fails, too
+	tty.discardInput()
 	_, err = fmt.Fprintf(tty, "%s: ", strings.ReplaceAll(quote.Inert(question), "\n", "\r\n"))
 	var answer []byte
 	if err == nil {
 		answer, err = Await(ctx, func() ([]byte, error) { return readHidden(tty) })
 	}
 	_, _ = io.WriteString(tty, "\r\n") // nothing depends on the line break
-	if err = errors.Join(err, term.Restore(int(tty.Fd()), before)); err != nil {
+	if err = errors.Join(err, term.Restore(int(tty.in.Fd()), before)); err != nil {
 		clear(answer)
 		return nil, fmt.Errorf("reading the answer: %w", err)
 	}
@@ -107,19 +113,15 @@ func Quiet() (end func()) {
 	if err != nil {
 		return func() {}
 	}
-	fd := int(tty.Fd())
-	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	restore, err := tty.setEcho(false)
 	if err != nil {
-		_ = tty.Close()
+		tty.close()
 		return func() {}
 	}
-	silent := *before
-	silent.Lflag &^= unix.ECHO
-	_ = unix.IoctlSetTermios(fd, unix.TCSETS, &silent) // what fails here leaves the terminal as it was
 	return func() {
-		_ = unix.IoctlSetInt(fd, unix.TCFLSH, unix.TCIFLUSH)
-		_ = unix.IoctlSetTermios(fd, unix.TCSETS, before)
-		_ = tty.Close()
+		tty.discardInput()
+		_ = restore() // nothing else could be done
+		tty.close()
 	}
 }
 
@@ -129,7 +131,7 @@ func Ask(ctx context.Context, question string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer tty.Close()
+	defer tty.close()
 	if _, err := io.WriteString(tty, question); err != nil {
 		return "", fmt.Errorf("asking: %w", err)
 	}
@@ -149,29 +151,24 @@ func Line(ctx context.Context, question string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer tty.Close()
-	fd := int(tty.Fd())
-	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	defer tty.close()
+	restore, err := tty.setEcho(true)
 	if err != nil {
 		return "", fmt.Errorf("preparing the terminal: %w", err)
 	}
-	seen := *before
-	seen.Lflag |= unix.ECHO
-	if err := unix.IoctlSetTermios(fd, unix.TCSETSF, &seen); err != nil {
-		return "", fmt.Errorf("preparing the terminal: %w", err)
-	}
+	tty.discardInput()
 	line, err := Ask(ctx, question)
 	if err != nil {
 		_, _ = io.WriteString(tty, "\n") // nobody has pressed Enter
 	}
-	return line, errors.Join(err, unix.IoctlSetTermios(fd, unix.TCSETS, before))
+	return line, errors.Join(err, restore())
 }
 
 // Clear empties the screen, and what can be scrolled back where the terminal allows it.
 func Clear() {
 	if tty, err := open(""); err == nil {
 		_, _ = io.WriteString(tty, "\x1b[H\x1b[2J\x1b[3J") // nothing else could be done
-		_ = tty.Close()
+		tty.close()
 	}
 }
 

@@ -10,13 +10,12 @@ import (
 	"log/slog"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // The file that hsm.pin names and the token cannot change in one step. So the new PIN is first written beside the file, then the token takes
@@ -223,12 +222,13 @@ func unchanged(err error) bool { return errors.Is(err, hsm.ErrPIN) || errors.Is(
 
 // ours refuses what belongs to another user: files that this one leaves could not be read by the node.
 func ours(path string) error {
-	var s unix.Stat_t
-	if err := unix.Stat(path, &s); err != nil {
-		return &fs.PathError{Op: "stat", Path: path, Err: err}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
 	}
-	if int(s.Uid) != os.Geteuid() {
-		return fmt.Errorf("%s belongs to user %d, and this is user %d; run this as the user who runs the node: sudo -u '#%d' conclave …", path, s.Uid, os.Geteuid(), s.Uid)
+	if s, _ := system.InodeOf(info); s.UID != os.Geteuid() {
+		return fmt.Errorf("%s belongs to user %d, and this is user %d; run this as the user who runs the node: sudo -u '#%d' conclave …",
+			path, s.UID, os.Geteuid(), s.UID)
 	}
 	return nil
 }

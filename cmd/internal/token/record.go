@@ -11,12 +11,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // recordSize is one disk sector. A record is overwritten in place, so that a node on a full disk can still count an attempt.
@@ -73,7 +73,7 @@ func (r *record) lock(path string) error {
 		if err := r.withSpace(func() (err error) { f, err = r.open(path); return err }); err != nil {
 			return err
 		}
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX)
+		err := filelock.Wait(f)
 		opened, statErr := f.Stat()
 		named, missing := os.Lstat(path)
 		if err = errors.Join(err, statErr); err == nil && missing == nil && os.SameFile(opened, named) {
@@ -85,7 +85,7 @@ func (r *record) lock(path string) error {
 			}
 		}
 		_ = filelock.Close(f)
-		if err != nil && !errors.Is(err, unix.EINTR) {
+		if err != nil && !errors.Is(err, syscall.EINTR) {
 			return err
 		} // otherwise the file was removed during the wait
 	}
@@ -102,9 +102,10 @@ func (r *record) open(path string) (*os.File, error) {
 	}
 	dir, err := os.Open(filepath.Dir(path))
 	if err == nil {
-		var owner unix.Stat_t
-		if path == r.own && os.Geteuid() == 0 && unix.Fstat(int(dir.Fd()), &owner) == nil && owner.Uid != 0 {
-			err = f.Chown(int(owner.Uid), int(owner.Gid))
+		if info, unknown := dir.Stat(); unknown == nil && path == r.own && os.Geteuid() == 0 {
+			if owner, _ := system.InodeOf(info); owner.UID != 0 {
+				err = f.Chown(owner.UID, owner.GID)
+			}
 		}
 		err = errors.Join(err, dir.Sync(), dir.Close())
 	}
@@ -116,14 +117,15 @@ func (r *record) open(path string) (*os.File, error) {
 
 // openExisting refuses links, and a file that another user has put into the temporary directory.
 func (r *record) openExisting(path string, mode int) (*os.File, error) {
-	f, err := os.OpenFile(path, mode|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	f, err := os.OpenFile(path, mode|system.NoFollow|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
-	var s unix.Stat_t
-	err = unix.Fstat(int(f.Fd()), &s)
-	if err == nil && (s.Mode&unix.S_IFMT != unix.S_IFREG || path == r.spare && int(s.Uid) != os.Geteuid()) {
-		err = fmt.Errorf("%s is not a regular file of this user", path)
+	info, err := f.Stat()
+	if err == nil {
+		if owner, _ := system.InodeOf(info); !info.Mode().IsRegular() || path == r.spare && owner.UID != os.Geteuid() {
+			err = fmt.Errorf("%s is not a regular file of this user", path)
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package swtpm runs the software TPM of that name for development clusters and tests. It protects nothing: its state is a plain file.
 package swtpm
 
@@ -12,10 +10,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/hsm/tpm"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -46,10 +44,11 @@ func Start(ctx context.Context, dir string) (stop func(), err error) {
 		"--server", "type=unixio,mode=0600,path="+socketName, "--ctrl", "type=unixio,mode=0600,path="+socketName+".ctrl")
 	var output bytes.Buffer
 	cmd.Dir, cmd.Stderr = dir, &output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	system.OwnGroup(cmd)
+	system.DieWithThread(cmd)
 	exited := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
+		runtime.LockOSThread() // for DieWithThread
 		defer runtime.UnlockOSThread()
 		exited <- cmd.Run()
 		close(exited)

@@ -10,13 +10,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Store is where an archive is. Names are paths with slashes. Calls end when their context does.
@@ -36,7 +34,7 @@ func readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // read the disk, and not what the kernel remembers; only a hint
+	_ = system.DropCache(f) // read the disk, and not what the kernel remembers; only a hint
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -125,11 +123,10 @@ var environment = os.Environ()
 
 // Put implements Store. The input is a file in memory and no pipe: if the node is killed, the program must not take half a file for a whole one.
 func (p Program) Put(ctx context.Context, name string, content []byte) error {
-	fd, err := unix.MemfdCreate("archive", unix.MFD_CLOEXEC)
+	in, err := system.MemoryFile("archive")
 	if err != nil {
 		return fmt.Errorf("making the input of archive.write: %w", err)
 	}
-	in := os.NewFile(uintptr(fd), "archive")
 	defer in.Close()
 	if _, err := in.WriteAt(content, 0); err != nil {
 		return fmt.Errorf("making the input of archive.write: %w", err)
@@ -158,8 +155,8 @@ func run(ctx context.Context, setting string, command []string, name string, in 
 	var said tail
 	p := exec.CommandContext(ctx, args[0], args[1:]...)
 	p.Env, p.Stdin, p.Stdout, p.Stderr = environment, in, out, &said
-	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // all that it starts ends with it
-	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
+	system.OwnGroup(p) // all that it starts ends with it
+	p.Cancel = func() error { return system.Kill(-p.Process.Pid) }
 	p.WaitDelay = time.Second
 	err := p.Run()
 	if err == nil {

@@ -12,12 +12,12 @@ import (
 	"strings"
 
 	"golang.org/x/mod/sumdb/tlog"
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // FloorSuffix ends the name of the file that says where a journal begins. The name begins with the leaf, as a segment's does. The content is the frontier, sealed.
@@ -199,6 +199,6 @@ func (j *Journal) sweep() (err error) {
 		}
 	}
 	// The tree's file keeps its length, so that no hash moves. A file system without holes keeps the blocks too, and works as before.
-	_ = unix.Fallocate(int(j.tree.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, treeHeaderSize, tlog.StoredHashCount(int64(floor))*tlog.HashSize)
+	_ = system.PunchHole(j.tree.f, treeHeaderSize, tlog.StoredHashCount(int64(floor))*tlog.HashSize)
 	return err
 }

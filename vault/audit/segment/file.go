@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than 64 KiB. The rest is room for a seal.
@@ -192,13 +194,7 @@ func Create(dir, magic string, first uint64) (*File, error) {
 }
 
 // SyncDir makes names durable.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+func SyncDir(dir string) error { return system.SyncDir(dir) }
 
 // Open scans the headers of a file's records. A file of a newer format is release.ErrNewer and not Damage, so that nobody repairs it.
 func Open(path, magic string) (*File, error) {

@@ -1,4 +1,4 @@
-// Package filelock takes and releases exclusive flock(2) locks.
+// Package filelock takes and releases exclusive advisory locks: those of flock(2), and their equivalent on Windows.
 //
 // Such a lock belongs to the open file, not to a descriptor, and a child process has a duplicate of every descriptor between fork and
 // exec. Closing a locked file would therefore leave it locked while any goroutine starts a program. Use Close instead.

@@ -5,6 +5,8 @@
 // is not for logs (vault/audit/segment).
 //
 // Only a regular file, or nothing, is ever replaced. Links are followed, and stay; devices and pipes are written to, and stay too.
+//
+// On Windows a mode without bits for others becomes an access list that names only the user; any other file inherits that of its folder.
 package wholefile
 
 import (
@@ -14,13 +16,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // privateMode is what a draft has while it is written, and a replaced file.
@@ -36,11 +36,11 @@ func draftOf(path string) string {
 var ErrBusy = errors.New("another process is writing it; try again")
 
 // openDraft makes path's draft for this process alone: whoever holds its lock is writing. One that is there is never written to, because somebody else may have made it, and read it.
-func openDraft(path string) (*os.File, error) {
+func openDraft(path string, mode os.FileMode) (*os.File, error) {
 	if err := dropDraft(path); err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(draftOf(path), os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
+	f, err := createMovable(draftOf(path), mode)
 	if errors.Is(err, fs.ErrExist) {
 		return nil, ErrBusy
 	} else if err != nil {
@@ -54,7 +54,7 @@ func openDraft(path string) (*os.File, error) {
 
 // dropDraft removes path's draft, unless somebody is writing it.
 func dropDraft(path string) error {
-	f, err := os.OpenFile(draftOf(path), os.O_RDWR|unix.O_NOFOLLOW, 0)
+	f, err := openMovable(draftOf(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -103,7 +103,7 @@ func Replace(path string, content []byte) error { return Write(path, whole(conte
 
 // Publish is Replace for a file that everybody may read.
 func Publish(path string, content []byte) error {
-	if err := put(path, 0o644, os.Rename, whole(content)); err != nil {
+	if err := put(path, 0o644, Rename, whole(content)); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -111,7 +111,7 @@ func Publish(path string, content []byte) error {
 
 // Write is Replace for content that is not held in memory. While write runs nobody else changes the file, so it may read what is there and write that anew.
 func Write(path string, write func(io.Writer) error) error {
-	if err := put(path, privateMode, os.Rename, write); err != nil {
+	if err := put(path, privateMode, Rename, write); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -119,7 +119,7 @@ func Write(path string, write func(io.Writer) error) error {
 
 // Place is Write for a folder into which others write, too. It goes nowhere else: a link, device or pipe that has the name gives way to the file.
 func Place(path string, write func(io.Writer) error) error {
-	if err := place(path, privateMode, os.Rename, write); err != nil {
+	if err := place(path, privateMode, Rename, write); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -130,17 +130,6 @@ func whole(content []byte) func(io.Writer) error {
 		_, err := w.Write(content)
 		return err
 	}
-}
-
-// renameNew is os.Rename that takes nobody's place. Where the file system cannot be told so (NFS), a link does it.
-func renameNew(from, to string) error {
-	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
-		if err = os.Link(from, to); err == nil {
-			err = os.Remove(from)
-		}
-	}
-	return err
 }
 
 // put writes to what path means: to a device or a pipe as it is, else to a file that appears whole.
@@ -161,7 +150,7 @@ func put(path string, mode os.FileMode, move func(from, to string) error, write 
 
 // place writes the content beside path, makes it durable, and moves it to its place.
 func place(path string, mode os.FileMode, move func(from, to string) error, write func(io.Writer) error) error {
-	f, err := openDraft(path)
+	f, err := openDraft(path, mode)
 	if err != nil {
 		return err
 	}
@@ -176,7 +165,7 @@ func place(path string, mode os.FileMode, move func(from, to string) error, writ
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return syncDir(filepath.Dir(path)) // the rename is durable only with its directory
+	return system.SyncDir(filepath.Dir(path)) // the rename is durable only with its directory
 }
 
 // DropDraft removes what a crash left behind beside path. What it cannot remove is left: it is looked at again each time.
@@ -186,19 +175,8 @@ func DropDraft(path string) {
 	}
 }
 
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
 // ErrDirectory: a directory was named where a file is to be written.
 var ErrDirectory = errors.New("it is a directory; name a file in it")
-
-// maxLinks is how many links a name may lead through: Linux's own limit.
-const maxLinks = 40
 
 // target is what a name means to whoever writes there.
 type target struct {
@@ -229,7 +207,7 @@ func Writable(path string) error {
 	if mounted(t.file) {
 		return fmt.Errorf("%s is mounted by itself, so it cannot be replaced: mount the folder that it is in", path)
 	}
-	f, err := openDraft(t.file)
+	f, err := openDraft(t.file, privateMode)
 	if errors.Is(err, ErrBusy) {
 		return nil // another process can
 	}
@@ -267,7 +245,13 @@ func Remove(path string) error {
 	return os.Remove(t.file)
 }
 
+// IsFile reports whether info is that of a regular file. Go calls a file irregular if Windows synchronises it with a cloud service.
+func IsFile(info fs.FileInfo) bool { return info.Mode().Type()&^fs.ModeIrregular == 0 }
+
 func find(path string) (target, error) {
+	if err := checkName(path); err != nil {
+		return target{}, err
+	}
 	// The kernel looks first: it refuses links that somebody else planted in a directory for all (fs.protected_symlinks).
 	info, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -283,71 +267,16 @@ func find(path string) (target, error) {
 		return target{}, err
 	case file == "":
 		return target{fd: fd}, nil
-	case there && !info.Mode().IsRegular():
+	case there && !IsFile(info):
 		return target{special: path}, nil
 	}
 	return target{file: file, there: there}, nil
 }
 
-// follow goes from link to link until there is none, also where the last one leads to nothing yet. It ends before a descriptor of this
-// process (/dev/stdout leads to one): what is open there may be a file to which others write as well, and is not to be replaced.
-func follow(path string) (file string, fd int, err error) {
-	for range maxLinks {
-		dir, name := filepath.Split(path)
-		if dir == "" {
-			dir = "."
-		}
-		if dir, err = filepath.EvalSymlinks(dir); err != nil {
-			return "", 0, err
-		}
-		if fd, err := strconv.Atoi(name); err == nil && dir == fmt.Sprintf("/proc/%d/fd", os.Getpid()) {
-			return "", fd, nil
-		}
-		path = filepath.Join(dir, name)
-		to, err := os.Readlink(path)
-		switch {
-		case errors.Is(err, unix.EINVAL) || errors.Is(err, fs.ErrNotExist): // no link, or nothing
-			return path, 0, nil
-		case err != nil:
-			return "", 0, err
-		case !filepath.IsAbs(to):
-			to = dir + "/" + to // not Join: it would take link/.. for nothing
-		}
-		path = to
-	}
-	return "", 0, unix.ELOOP
-}
-
-// open opens what is not replaced. A descriptor is copied and not opened anew, because that would begin at the start of its file, and
-// cannot be done with a socket.
-func (t target) open() (*os.File, error) {
-	if t.special != "" {
-		return os.OpenFile(t.special, os.O_WRONLY|unix.O_NOCTTY, 0)
-	}
-	fd, err := unix.FcntlInt(uintptr(t.fd), unix.F_DUPFD_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), fmt.Sprintf("descriptor %d", t.fd)), nil
-}
-
-// CheckPrivate refuses the file of a secret that others can read or write. The group may read what root owns: only root can have chosen
-// that group. So Kubernetes mounts secrets for a program that is not root (0440 or 0640), and PostgreSQL has the same rule.
-func CheckPrivate(path string, info fs.FileInfo) error {
-	mode, open := info.Mode().Perm(), fs.FileMode(0o077)
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 {
-		open = 0o037
-	}
-	if mode&open != 0 {
-		return fmt.Errorf("%s has mode %04o and others can read it; run: chmod 600 %s (a stick with FAT keeps no modes: copy the file to a disk first, with install -m 600)", path, mode, path)
-	}
-	return nil
-}
-
 // ReadPrivate reads a small secret from a file that others may not read (CheckPrivate): at most limit bytes and a line's end.
 func ReadPrivate(path string, limit int64) ([]byte, error) {
 	// Without O_NONBLOCK opening a FIFO would wait for a writer, before anything could say that it is none of ours.
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -356,7 +285,7 @@ func ReadPrivate(path string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !info.Mode().IsRegular() {
+	if !IsFile(info) {
 		return nil, fmt.Errorf("%s is no regular file", path)
 	}
 	if err := CheckPrivate(path, info); err != nil {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/oidc"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 type loginFlags struct {
@@ -36,8 +36,8 @@ func loginCommand(e *cli.Env) *cobra.Command {
 	var f loginFlags
 	c := &cobra.Command{
 		Use: "login [PROVIDER]", Short: "Log in with your company's OpenID Connect provider", Args: cobra.MaximumNArgs(1),
-		Long: `Log in and store the session in a file that only you can read, under $XDG_STATE_HOME (~/.local/state). Commands use the
-session when they are given neither a certificate nor a token.
+		Long: `Log in and store the session in a file that only you can read, under $XDG_STATE_HOME (~/.local/state on Linux). Commands use
+the session when they are given neither a certificate nor a token.
 
 A program that already has a JWT, such as a Kubernetes pod, passes it with --jwt-file. See conclave help login.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -62,7 +62,7 @@ func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) erro
 	}
 	file := cmp.Or(f.out, cli.SessionFile(e, cfg.CACert))
 	if file == "" {
-		return cli.BadArgument("neither HOME nor XDG_STATE_HOME is set, so the session cannot be stored", "--file FILE")
+		return cli.BadArgument("neither "+cli.StateVariable()+" nor XDG_STATE_HOME is set, so the session cannot be stored", "--file FILE")
 	}
 	old, err := textfile.Read(file, cli.MaxPEM)
 	if errors.Is(err, textfile.ErrTooLarge) || len(old) > 0 && !warrant.LooksLikeToken(string(textfile.Unmarked(old))) {
@@ -142,10 +142,12 @@ func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, pro
 
 // browse starts a browser if it can. The person has been told the address anyway.
 func browse(program, address string) {
-	if program == "" && runtime.GOOS == "darwin" {
-		program = "open"
+	if !strings.HasPrefix(address, "https://") {
+		return
 	}
-	if browser := exec.Command(cmp.Or(program, "xdg-open"), address); strings.HasPrefix(address, "https://") && browser.Start() == nil {
+	if program == "" {
+		_ = system.Browse(address)
+	} else if browser := exec.Command(program, address); browser.Start() == nil {
 		go func() { _ = browser.Wait() }()
 	}
 }

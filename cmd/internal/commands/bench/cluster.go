@@ -14,7 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -408,15 +408,14 @@ func (l *load) during(do func() error) error {
 // share of one processor that the processes used.
 func (l *load) share() float64 { return l.cpu.Seconds() / l.wall.Seconds() }
 
-// cpuOf is the processor time that other processes have used (clock_getcpuclockid(3)).
+// cpuOf is the processor time that other processes have used.
 func cpuOf(processes []int) (sum time.Duration, err error) {
 	for _, pid := range processes {
-		const schedulerClock = 2
-		var t unix.Timespec
-		if err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &t); err != nil {
+		used, err := system.CPUTime(pid)
+		if err != nil {
 			return 0, fmt.Errorf("the processor time of process %d: %w", pid, err)
 		}
-		sum += time.Duration(t.Nano())
+		sum += used
 	}
 	return sum, nil
 }

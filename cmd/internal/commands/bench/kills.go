@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -80,7 +80,7 @@ func (m *measurement) leaderKill(ctx context.Context, round int) (longest time.D
 		}
 		return err
 	})
-	err = errors.Join(sleep(ctx, aroundKill), syscall.Kill(pid, syscall.SIGKILL), sleep(ctx, aroundKill), create(), sleep(ctx, aroundKill))
+	err = errors.Join(sleep(ctx, aroundKill), system.Kill(pid), sleep(ctx, aroundKill), create(), sleep(ctx, aroundKill))
 	over.Store(true)
 	err = errors.Join(err, g.Wait())
 	return longest, err

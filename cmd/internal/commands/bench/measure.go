@@ -9,11 +9,10 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Row is one algorithm. Rates are operations per second of processor time, which a busy machine changes less than wall time.
@@ -180,11 +179,8 @@ func (r *rate) wallMicros() float64 { return r.wall.Seconds() * 1e6 / float64(ma
 
 // cpuTime is what this process has used of all processors, the module's own threads included.
 func cpuTime() time.Duration {
-	var u unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	used, _ := system.OwnCPUTime() // zero if it is not known
+	return used
 }
 
 // maxHeld bounds the working copies that are kept open to be weighed: a card may have room for few.

@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // templateFlags say by which template something is asked for, and for how long.
@@ -196,7 +197,7 @@ func caIssue(e *cli.Env) *cobra.Command {
 			return cli.BadArgument(fmt.Sprintf("--algorithm %q is not one of %s", h.algorithm,
 				strings.Join(slices.Sorted(maps.Keys(keyTypes)), ", ")), "")
 		}
-		if h.prefix == cli.StandardStream || h.prefix == "" || strings.HasSuffix(h.prefix, "/") {
+		if h.prefix == cli.StandardStream || h.prefix == "" || cli.EndsInSeparator(h.prefix) {
 			return cli.BadArgument("--out must be a path prefix for the .key and .crt files", "--out /etc/nginx/www")
 		}
 		completeOrder(e, &h.order, args[0])
@@ -321,7 +322,7 @@ func (h *holding) tend(ctx context.Context, e *cli.Env, c *client.Client) (_ cli
 		}
 	}
 	if _, absent := os.Stat(unread); err == nil && absent == nil && h.reload != "" {
-		run := exec.CommandContext(ctx, "/bin/sh", "-c", h.reload)
+		run := system.Shell(ctx, h.reload)
 		run.Stdout, run.Stderr, run.WaitDelay = e.Deps.Stderr, e.Deps.Stderr, time.Second
 		if err := run.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) { // a server that it has started keeps the pipes
 			return nil, due, fmt.Errorf("%s was updated, but --reload failed: %w", file, err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 func consoleCommand(e *cli.Env) *cobra.Command {
@@ -76,7 +76,7 @@ func listenLoopback(port int) ([]net.Listener, error) {
 	switch {
 	case err == nil:
 		return []net.Listener{v4, v6}, nil
-	case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
+	case errors.Is(err, system.ErrAddressUnavailable), errors.Is(err, system.ErrFamilyUnsupported):
 		return []net.Listener{v4}, nil
 	}
 	return nil, errors.Join(fmt.Errorf("%w; try another", err), v4.Close())

@@ -238,7 +238,7 @@ type Files struct{ Key, Certificate, CA string }
 func FilesFor(out, name string) (Files, error) {
 	prefix := out
 	info, err := os.Stat(out)
-	if strings.HasSuffix(out, "/") || err == nil && info.IsDir() {
+	if cli.EndsInSeparator(out) || err == nil && info.IsDir() {
 		if name != filepath.Base(name) || name == "." || name == ".." {
 			return Files{}, cli.BadArgument(fmt.Sprintf("the name %q cannot be used as a file name", name), "--out PREFIX")
 		}

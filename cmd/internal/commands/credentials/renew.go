@@ -217,7 +217,7 @@ func (f Files) drafts() Files {
 
 // lock keeps two renewals apart, which would leave one's key beside the other's certificate. It is on the folder, since the files are replaced.
 func (f Files) lock(ctx context.Context) (unlock func(), err error) {
-	dir, err := os.Open(filepath.Dir(f.Key))
+	dir, err := filelock.OpenDir(filepath.Dir(f.Key))
 	if err != nil {
 		return nil, cli.NotWritten(f.Key, err)
 	}
@@ -228,7 +228,7 @@ func (f Files) lock(ctx context.Context) (unlock func(), err error) {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return nil, errors.Join(fmt.Errorf("another renewal in %s has not finished: %w", dir.Name(), ctx.Err()), dir.Close())
+			return nil, errors.Join(fmt.Errorf("another renewal in %s has not finished: %w", filepath.Dir(f.Key), ctx.Err()), dir.Close())
 		}
 	}
 }

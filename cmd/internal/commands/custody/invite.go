@@ -122,7 +122,7 @@ off, which may be at night. You need the program conclave, and this file.
    It shows sixteen words. Say yes only if everybody reads you the same ones.
 
 To read first: conclave help new-custodian
-To practise, with nothing at stake: conclave rehearse
+To practise on Linux, with nothing at stake: conclave rehearse
 
 Cluster: %[4]s
 Nodes: %[5]s

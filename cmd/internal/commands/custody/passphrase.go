@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // IdentityFlag is the flag by which a command takes a custodian's identity, with those for its passphrase.
@@ -95,7 +95,10 @@ func (f *passphraseFlags) content() ([]byte, error) {
 		return nil, badUsage("--passphrase-fd %d is not a file descriptor", f.fd)
 	}
 	content, err := terminal.Await(f.cmd.Context(), func() ([]byte, error) {
-		d := os.NewFile(uintptr(f.fd), "passphrase")
+		d, err := system.Inherited(f.fd, "passphrase")
+		if err != nil {
+			return nil, badUsage("--passphrase-fd: %v", err)
+		}
 		defer d.Close()
 		return io.ReadAll(io.LimitReader(d, maxPassphraseBytes+1))
 	})

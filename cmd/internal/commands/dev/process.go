@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (
@@ -53,7 +53,7 @@ func (p *process) start() (<-chan error, error) {
 	cmd.ExtraFiles = []*os.File{read} // file descriptor 3 there
 	cmd.Stdout, cmd.Stderr, cmd.Env = logFile, logFile, p.env
 	// A group of its own: Ctrl-C on the terminal is for dev, which then stops its nodes in order.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	system.OwnGroup(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

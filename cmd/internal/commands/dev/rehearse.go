@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // RehearseCommand is `conclave rehearse`.
@@ -290,7 +291,7 @@ func (r *rehearsal) powerCut(ctx context.Context) error {
 	}
 	pids, err := (&Cluster{r.dev}).Processes()
 	for _, pid := range pids {
-		err = errors.Join(err, syscall.Kill(pid, syscall.SIGKILL))
+		err = errors.Join(err, system.Kill(pid))
 	}
 	if err != nil {
 		return err

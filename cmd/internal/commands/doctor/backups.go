@@ -1,3 +1,5 @@
+//go:build linux
+
 package doctor
 
 import (
@@ -6,8 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-const backupsName = "backups"
 
 // backups looks whether the node can leave its backups where it is to leave them, and whether they would outlive its disk.
 func (c *checkup) backups() Result {

@@ -209,10 +209,12 @@ func (c *checkup) clientKey() Result {
 	}
 	if err := wholefile.CheckPrivate(path, info); err != nil {
 		return fail(name, err.Error()+"; anyone who reads it can act as this client",
-			"chmod 600 "+path+", and revoke the certificate if somebody may have read it")
+			wholefile.RestrictCommand(path)+", and revoke the certificate if somebody may have read it")
 	}
 	if _, err := textfile.ReadKeyPair(c.caller.Cert, path, c.caller.Passphrase); err != nil {
 		return fail(name, fmt.Sprintf("%s is not the key of %s: %v", path, c.caller.Cert, err), "name the two files that were written together")
 	}
 	return good(name, "%s, the certificate's", path)
 }
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
@@ -53,6 +52,8 @@ func Command(env *cli.Env) *cobra.Command {
 	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as failures")
 	return cmd
 }
+
+const backupsName = "backups"
 
 // checkup is one look at one host.
 type checkup struct {
@@ -102,31 +103,6 @@ func (c *checkup) configuration(file string) []Result {
 		return []Result{good(name, "%s, node %s", file, cfg.Node)}
 	}
 	return results
-}
-
-// node checks what the server of this configuration meets.
-func (c *checkup) node(ctx context.Context) []Result {
-	if err := datadir.Check(c.cfg.DataDir); err != nil { // the other checks would open its token, write to it and misjudge its files
-		return []Result{fail("data directory", err.Error(), "for the other checks of this node, run the doctor of the release that wrote it")}
-	}
-	c.server = c.serverOf(c.cfg.DataDir)
-	if m, err := datadir.LoadMembership(c.cfg.DataDir); err != nil {
-		c.notMember = err
-	} else {
-		c.member = &m
-	}
-	results := []Result{c.dataDir()}
-	results = append(results, c.disk()...)
-	results = append(results, c.clocks()...)
-	for _, p := range c.ports() {
-		if results = append(results, c.checkPort(ctx, p)); p.name != "kmip" {
-			results = append(results, c.checkAddress(ctx, p))
-		}
-	}
-	results = append(results, c.pin(), c.keyProtection())
-	results = append(results, c.memory()...)
-	results = append(results, c.hsm(ctx), c.nodeCertificate(), c.joinToken(), c.openFiles(), c.backups(), c.archive(), c.running(ctx))
-	return append(results, c.namedFiles(ctx)...)
 }
 
 // firstCertificate is the first of a PEM file.

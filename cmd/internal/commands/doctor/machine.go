@@ -1,3 +1,5 @@
+//go:build linux
+
 package doctor
 
 import (
@@ -133,8 +135,6 @@ func (c *checkup) wallClock() Result {
 	}
 	return good(name, "%s", stamp(now))
 }
-
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // buildTime is when the source of this program was committed, as the Go tool stamped it into the program.
 func buildTime() time.Time {

@@ -3,13 +3,9 @@ package integrations
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"net"
 	"os"
-	"os/user"
-	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 func agentCommand(e *cli.Env) *cobra.Command {
@@ -72,27 +69,9 @@ func listenUnix(path, group string) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if conn, err := net.Dial("unix", path); err == nil {
 			_ = conn.Close()
-		} else if errors.Is(err, syscall.ECONNREFUSED) {
+		} else if errors.Is(err, system.ErrConnectionRefused) {
 			_ = os.Remove(path) // if it stays, Listen says so
 		}
 	}
-	was := syscall.Umask(0o177)
-	l, err := net.Listen("unix", path)
-	syscall.Umask(was)
-	if err != nil || group == "" {
-		return l, err
-	}
-	if named, err := user.LookupGroup(group); err == nil {
-		group = named.Gid
-	}
-	gid, err := strconv.ParseUint(group, 10, 31)
-	if err != nil {
-		err = fmt.Errorf("there is no group %q", group)
-	} else if err = os.Chown(path, -1, int(gid)); err == nil {
-		err = os.Chmod(path, 0o660)
-	}
-	if err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	return l, nil
+	return listenPrivately(path, group)
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -122,6 +123,9 @@ func (o onboarding) site(e *cli.Env, name string) (kmipSite, error) {
 	dir, err := filepath.Abs(o.out)
 	if err != nil || o.out == "" {
 		return s, cli.BadArgument("--out needs a directory", "")
+	}
+	if o.product != "" && runtime.GOOS == "windows" {
+		return s, cli.BadArgument("--for writes the settings of a server on Linux, with this machine's paths", "the same command on that server")
 	}
 	const special = `"'\%$#;` + "`"
 	if s.dir = dir; o.product != "" && (strings.ContainsAny(dir+name, special) || strings.ContainsFunc(dir, unicode.IsControl)) {

@@ -2,6 +2,7 @@ package integrations
 
 import (
 	"log/slog"
+	"runtime"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -29,6 +30,9 @@ The command runs in the foreground, renews your token or certificate before it e
 each refusal. See conclave help pkcs11.`,
 		Example: "  conclave p11 --socket /run/ci/p11.sock --offer release/app --certificates /etc/ci/certs",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if runtime.GOOS == "windows" {
+				return cli.BadArgument("this command needs Linux or macOS, because Windows does not tell who has connected to a socket", "")
+			}
 			if cfg.ApprovalWait < 0 {
 				return cli.BadArgument("--wait-for-approval is negative", "")
 			}

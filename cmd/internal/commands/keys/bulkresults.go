@@ -51,7 +51,7 @@ func createJournal(path string, todo job) (*journal, error) {
 }
 
 func openJournal(path string) (_ *journal, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
+	f, err := os.OpenFile(path, os.O_RDWR, 0) // Windows does not truncate a file that is opened for appending
 	if err != nil {
 		return nil, cli.BadArgument(err.Error(), "")
 	}
@@ -64,7 +64,7 @@ func openJournal(path string) (_ *journal, err error) {
 		return nil, fmt.Errorf("another process is using %s (%w); wait until it finishes", path, err)
 	}
 	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() || info.Size() > maxJournal {
+	if err != nil || !wholefile.IsFile(info) || info.Size() > maxJournal {
 		return nil, cli.BadArgument(path+" cannot hold results: they need a regular file of at most 1 GiB", "")
 	}
 	head := make([]byte, min(info.Size()&^1, 64))
@@ -84,7 +84,8 @@ func openJournal(path string) (_ *journal, err error) {
 		return nil, cli.BadArgument(fmt.Sprintf("%s is not a results file of conclave bulk: %v", path, textfile.JSONError(err)), "")
 	}
 	j.file, j.head = f, head
-	return j, f.Truncate(size)
+	_, err = f.Seek(size, io.SeekStart)
+	return j, errors.Join(err, f.Truncate(size))
 }
 
 // wholeLines returns the length of a file up to and including its last line end, which is one code unit of its encoding.

@@ -127,6 +127,7 @@ func cipherCommand[R proto.Message](e *cli.Env, use, short, field string, key *c
 			if reply, err = crypt(c, ctx, &dst, src, *key); err != nil {
 				return cipherError{cli.Interrupted(err)}
 			}
+			src.Close() // the output may be the same file, which Windows does not replace while it is open
 			if draft, ok := w.(*os.File); ok && use == "rewrap" && out != cli.StandardStream && cli.SameFile(in, out) {
 				return cli.OwnedAs(draft.Name(), in)
 			}

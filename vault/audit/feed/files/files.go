@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/conclave-vault/conclave/vault/audit/feed"
+	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Sink writes to Path. Older files are Path.1, which is the newest of them, Path.2, and so on.
@@ -49,7 +49,7 @@ func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 // fill appends as many records as fit, and makes them durable.
 func (s *Sink) fill(records []feed.Record) (written int, err error) {
 	// The group may read, so that a log shipper need not be the node's user. A link could lead to one of the node's own files.
-	f, err := os.OpenFile(s.Path, os.O_RDWR|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
+	f, err := os.OpenFile(s.Path, os.O_RDWR|os.O_APPEND|os.O_CREATE|system.NoFollow, 0o640)
 	if err != nil {
 		return 0, fmt.Errorf("%w; the directory must exist, the node must be allowed to write there, and the file must not be a link", err)
 	}

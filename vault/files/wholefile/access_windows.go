@@ -1,0 +1,143 @@
+package wholefile
+
+import (
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/windows"
+)
+
+// opening are the rights by which an account can read or change a file's content, or give itself that right.
+const opening = windows.FILE_READ_DATA | windows.FILE_WRITE_DATA | windows.FILE_APPEND_DATA | windows.WRITE_DAC | windows.WRITE_OWNER |
+	windows.GENERIC_READ | windows.GENERIC_WRITE | windows.GENERIC_ALL
+
+// privileged accounts are what root is on Unix, or stand for the file's owner. Every file in a user's profile names the first two.
+var privileged = []windows.WELL_KNOWN_SID_TYPE{
+	windows.WinLocalSystemSid, windows.WinBuiltinAdministratorsSid, windows.WinCreatorOwnerSid, windows.WinCreatorOwnerRightsSid,
+}
+
+// appContainers is the prefix of the accounts of sandboxed apps. They get access only where their user has it too.
+const appContainers = "S-1-15-"
+
+func thisUser() (*windows.SID, error) {
+	token, err := windows.GetCurrentProcessToken().GetTokenUser()
+	if err != nil {
+		return nil, fmt.Errorf("finding out the current user: %w", err)
+	}
+	return token.User.Sid, nil
+}
+
+// onlyThisUser returns an access list that inherits nothing, and gives full control to the user and to the system, which makes backups.
+func onlyThisUser() (*windows.SECURITY_DESCRIPTOR, error) {
+	me, err := thisUser()
+	if err != nil {
+		return nil, err
+	}
+	return windows.SecurityDescriptorFromString("D:P(A;;FA;;;" + me.String() + ")(A;;FA;;;SY)")
+}
+
+// CheckPrivate refuses the file of a secret, or a folder, whose access list lets in anyone but its owner, this user and the privileged.
+func CheckPrivate(path string, _ fs.FileInfo) error {
+	others, err := othersWithAccess(path)
+	if err != nil {
+		return fmt.Errorf("reading the access list of %s: %w", path, err)
+	}
+	if len(others) == 0 {
+		return nil
+	}
+	names := make([]string, len(others))
+	for i, sid := range others {
+		if names[i], _, _, err = sid.LookupAccount(""); err != nil {
+			names[i] = sid.String()
+		}
+	}
+	return fmt.Errorf("others can open %s (%s); run: %s (a stick with FAT keeps no access lists: copy the file to your user folder first)",
+		path, strings.Join(names, ", "), RestrictCommand(path))
+}
+
+// othersWithAccess disregards entries that deny access, and so errs on the side of refusing.
+func othersWithAccess(path string) (others []*windows.SID, _ error) {
+	me, err := thisUser()
+	if err != nil {
+		return nil, err
+	}
+	d, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION|windows.DACL_SECURITY_INFORMATION)
+	if err != nil {
+		return nil, err
+	}
+	var list *windows.ACL
+	if d != nil {
+		list, _, _ = d.DACL() // it fails only if there is none
+	}
+	if list == nil {
+		everyone, err := windows.CreateWellKnownSid(windows.WinWorldSid)
+		return []*windows.SID{everyone}, err
+	}
+	owner, _, err := d.Owner()
+	if err != nil {
+		return nil, err
+	}
+	for i := range uint32(list.AceCount) {
+		var entry *windows.ACCESS_ALLOWED_ACE
+		if err := windows.GetAce(list, i, &entry); err != nil {
+			return nil, err
+		}
+		const allowedOnCondition = 9 // ACCESS_ALLOWED_CALLBACK_ACE_TYPE, which begins with the same fields
+		if kind := entry.Header.AceType; kind != windows.ACCESS_ALLOWED_ACE_TYPE && kind != allowedOnCondition || entry.Mask&opening == 0 {
+			continue
+		}
+		sid := (*windows.SID)(unsafe.Pointer(&entry.SidStart))
+		owns := owner != nil && sid.Equals(owner) && !sid.IsWellKnown(windows.WinWorldSid) // some file systems call Everyone the owner
+		trusted := owns || sid.Equals(me) || slices.ContainsFunc(privileged, sid.IsWellKnown) || strings.HasPrefix(sid.String(), appContainers)
+		if !trusted && !slices.ContainsFunc(others, sid.Equals) {
+			others = append(others, sid)
+		}
+	}
+	return others, nil
+}
+
+// RestrictCommand returns the command by which a user keeps others out of a file. It names accounts by number, because their names
+// depend on the language of Windows.
+func RestrictCommand(path string) string {
+	command := `icacls "` + path + `" /inheritance:r`
+	if me, err := thisUser(); err == nil {
+		command += " /grant:r *" + me.String() + ":F"
+	}
+	others, _ := othersWithAccess(path) // inherited entries, which are the usual case, go anyway
+	for _, sid := range others {
+		command += " /remove:g *" + sid.String()
+	}
+	return command
+}
+
+// CopyPermissions gives a file the access list of another, and lets it inherit nothing. The other may have been moved there from a private
+// folder, and then its present folder would let more people in.
+func CopyPermissions(to, from string) error {
+	d, err := windows.GetNamedSecurityInfo(from, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
+	if err != nil {
+		return &fs.PathError{Op: "reading the access list of", Path: from, Err: err}
+	}
+	if d == nil {
+		return nil // the file system has no access lists
+	}
+	list, _, _ := d.DACL() // it fails only if there is none
+	if list == nil {
+		return nil
+	}
+	for i := range uint32(list.AceCount) {
+		var entry *windows.ACCESS_ALLOWED_ACE // every kind of entry has this header
+		if err := windows.GetAce(list, i, &entry); err != nil {
+			return err
+		}
+		entry.Header.AceFlags &^= windows.INHERITED_ACE
+	}
+	const onlyThisList = windows.DACL_SECURITY_INFORMATION | windows.PROTECTED_DACL_SECURITY_INFORMATION
+	err = windows.SetNamedSecurityInfo(to, windows.SE_FILE_OBJECT, onlyThisList, nil, nil, list, nil)
+	if err != nil {
+		return &fs.PathError{Op: "setting the access list of", Path: to, Err: err}
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package wholefile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/windows"
+)
+
+// What is not described here is described in files_unix.go.
+
+// createMovable gives a secret its access list as it creates the file. Anyone who had opened it before a later change could still read it.
+func createMovable(path string, mode os.FileMode) (*os.File, error) {
+	var attributes *windows.SecurityAttributes
+	if mode&0o077 == 0 {
+		private, err := onlyThisUser()
+		if err != nil {
+			return nil, err
+		}
+		attributes = &windows.SecurityAttributes{SecurityDescriptor: private}
+		attributes.Length = uint32(unsafe.Sizeof(*attributes))
+	}
+	return createFile(path, attributes, windows.CREATE_NEW)
+}
+
+func openMovable(path string) (*os.File, error) { return createFile(path, nil, windows.OPEN_EXISTING) }
+
+// createFile differs from os.OpenFile in FILE_SHARE_DELETE, without which an open file can be neither renamed nor removed.
+func createFile(path string, attributes *windows.SecurityAttributes, disposition uint32) (*os.File, error) {
+	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
+	name, err := windows.UTF16PtrFromString(path)
+	var h windows.Handle
+	if err == nil {
+		h, err = windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, share, attributes, disposition,
+			windows.FILE_ATTRIBUTE_NORMAL|windows.FILE_FLAG_OPEN_REPARSE_POINT, 0)
+	}
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(h), path), nil
+}
+
+// devices are names that Windows 10 takes for a device in every folder, whatever their extension.
+var devices = regexp.MustCompile(`(?i)^(con|prn|aux|nul|com[1-9]|lpt[1-9]) *\.`)
+
+// checkName matters most for a colon, which would hide the content in a stream of another file, and for a custodian called Con, whose
+// identity would be written to the screen. A device's name by itself, such as NUL, is taken as meant.
+func checkName(path string) error {
+	name := filepath.Base(path)
+	if at := strings.IndexAny(name, `<>:"|?*`); at >= 0 {
+		return fmt.Errorf("a file name on Windows cannot contain %q", name[at])
+	}
+	if device := devices.FindStringSubmatch(name); device != nil {
+		return fmt.Errorf("a file on Windows cannot be called %s, which is the name of a device", device[1])
+	}
+	return nil
+}
+
+func Rename(from, to string) error { return move(from, to, windows.MOVEFILE_REPLACE_EXISTING) }
+
+func renameNew(from, to string) error { return move(from, to, 0) }
+
+// Windows does not replace a file that is open. Virus scanners, indexers and other commands open files briefly, so move tries again.
+const (
+	moveTries = 40
+	movePause = 50 * time.Millisecond
+)
+
+func move(from, to string, flags uint32) error {
+	source, errFrom := windows.UTF16PtrFromString(from)
+	destination, errTo := windows.UTF16PtrFromString(to)
+	if err := cmp.Or(errFrom, errTo); err != nil {
+		return err
+	}
+	for try := 1; ; try++ {
+		err := windows.MoveFileEx(source, destination, flags|windows.MOVEFILE_WRITE_THROUGH)
+		if !errors.Is(err, windows.ERROR_ACCESS_DENIED) && !errors.Is(err, windows.ERROR_SHARING_VIOLATION) {
+			return err
+		}
+		if try == moveTries {
+			return fmt.Errorf("it is read-only, or another program has it open: %w", err)
+		}
+		time.Sleep(movePause)
+	}
+}
+
+// follow resolves only a name that is a link itself, because EvalSymlinks fails on some virtual drives.
+func follow(path string) (file string, fd int, err error) {
+	if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSymlink {
+		return path, 0, nil
+	}
+	file, err = filepath.EvalSymlinks(path)
+	return file, 0, err
+}
+
+func (t target) open() (*os.File, error) { return os.OpenFile(t.special, os.O_WRONLY, 0) }

@@ -1,0 +1,25 @@
+//go:build !linux
+
+package system
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"time"
+)
+
+// These are described in node_linux.go. The commands that would call them refuse to run on this system.
+
+func Allocate(*os.File, int64) error                   { return errors.ErrUnsupported }
+func AllocateAhead(*os.File, int64) error              { return errors.ErrUnsupported }
+func PunchHole(*os.File, int64, int64) error           { return errors.ErrUnsupported }
+func DropCache(*os.File) error                         { return errors.ErrUnsupported }
+func MemoryFile(string) (*os.File, error)              { return nil, errors.ErrUnsupported }
+func DiskSpace(string) (free, total uint64, err error) { return 0, 0, errors.ErrUnsupported }
+func OpenPath(string) (*os.File, error)                { return nil, errors.ErrUnsupported }
+func OwnGroup(cmd *exec.Cmd)                           { cmd.Err = errors.ErrUnsupported }
+func DieWithThread(cmd *exec.Cmd)                      { cmd.Err = errors.ErrUnsupported }
+func Kill(int) error                                   { return errors.ErrUnsupported }
+func OwnCPUTime() (time.Duration, error)               { return 0, errors.ErrUnsupported }
+func CPUTime(int) (time.Duration, error)               { return 0, errors.ErrUnsupported }

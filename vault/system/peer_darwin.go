@@ -1,0 +1,13 @@
+package system
+
+import "golang.org/x/sys/unix"
+
+// Peer returns the process at the other end of a Unix socket, and its user.
+func Peer(socket uintptr) (pid, uid int, err error) {
+	who, err := unix.GetsockoptXucred(int(socket), unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
+	if err != nil {
+		return 0, 0, err
+	}
+	pid, err = unix.GetsockoptInt(int(socket), unix.SOL_LOCAL, unix.LOCAL_PEERPID)
+	return pid, int(who.Uid), err
+}

@@ -1,0 +1,56 @@
+package system
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"golang.org/x/sys/windows"
+)
+
+// What is not described here is described in system_unix.go.
+
+const NoFollow = windows.O_FILE_FLAG_OPEN_REPARSE_POINT
+
+const (
+	ErrBrokenPipe         = windows.ERROR_NO_DATA
+	ErrConnectionRefused  = windows.WSAECONNREFUSED
+	ErrAddressUnavailable = windows.WSAEADDRNOTAVAIL
+	ErrFamilyUnsupported  = windows.WSAEAFNOSUPPORT
+)
+
+func InodeOf(fs.FileInfo) (Inode, bool) { return Inode{}, false }
+
+// SyncDir does nothing, because Windows cannot flush a directory. Package wholefile asks for renames that are written through.
+func SyncDir(string) error { return nil }
+
+// Shell uses cmd.exe, which does not parse its command line in the way for which package exec quotes arguments.
+func Shell(ctx context.Context, line string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, cmp.Or(os.Getenv("ComSpec"), "cmd.exe"))
+	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd.exe /d /s /c "` + line + `"`}
+	return cmd
+}
+
+func Browse(address string) error {
+	target, err := windows.UTF16PtrFromString(address)
+	if err != nil {
+		return err
+	}
+	return windows.ShellExecute(0, nil, target, nil, nil, windows.SW_SHOWNORMAL)
+}
+
+// Inherited knows only standard input. Any other number would be taken for a handle, and could be one of the runtime's own.
+func Inherited(fd int, _ string) (*os.File, error) {
+	if fd != 0 {
+		return nil, fmt.Errorf("a program on Windows has no descriptor %d; use 0 for standard input, or a file", fd)
+	}
+	return os.Stdin, nil
+}
+
+// Peer fails, because Windows does not tell which user has connected.
+func Peer(uintptr) (pid, uid int, err error) { return 0, 0, errors.ErrUnsupported }
