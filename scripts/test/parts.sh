@@ -81,6 +81,9 @@ part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign
   covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
 ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 
+part withdrawals "the example service pays each withdrawal once on geth's chain, wherever it is interrupted" tier=changed slice=12 \
+  package=interop/wallets/withdrawals files='interop/wallets/go\.' covers='(fsm|transport|vault)/.*wallet fsm/spends'
+
 # The tests of packages, in their other forms.
 
 # with_long_forms prints the packages whose tests do more without -short. Property tests do, because rapid makes five times the checks.
