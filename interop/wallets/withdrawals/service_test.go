@@ -247,3 +247,26 @@ func TestARevertedWithdrawalIsNotPaid(t *testing.T) {
 	e.expect("w", failed, "has reverted")
 	e.expectChain(1, balances{fickle: 0})
 }
+
+// The cluster has bound the id to a nonce, so the withdrawal could never be paid if an older one took that nonce after the restart.
+func TestALostSignatureKeepsItsNonce(t *testing.T) {
+	t.Parallel()
+	e := newExchange(t)
+	e.order("older", whale, ether(7))
+	e.check(e.round())
+	e.order("newer", customer, ether(1))
+	e.at = func(point string) error {
+		if point == "after signing" {
+			panic(errCrash)
+		}
+		return nil
+	}
+	if err := e.round(); !errors.Is(err, errCrash) {
+		t.Fatalf("the round returned %v", err)
+	}
+	e.at = func(string) error { return nil }
+	e.approve("older")
+	e.finish("newer", paid)
+	e.finish("older", paid)
+	e.expectChain(2, balances{customer: 1, whale: 7})
+}
