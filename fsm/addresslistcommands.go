@@ -10,8 +10,8 @@ import (
 const (
 	// MaxChangedAddresses are in one ChangeAddressList. They fit into a request for approval, and into an event.
 	MaxChangedAddresses = 250
-	// MaxStagedAddresses are in one StageAddresses.
-	MaxStagedAddresses = 5000
+	// MaxStagedAddresses are in one StageAddresses. A request to the API has at most 4096 items.
+	MaxStagedAddresses = 4000
 )
 
 // ChangeAddressList adds addresses to a list or removes them, and creates the list if it is new. Adding to an allow list, or removing from
@@ -130,6 +130,7 @@ func (c StageAddresses) apply(x *execution) error {
 	}
 	if discarded > 0 {
 		s.unlist(c.Name, true)
+		c.outdate(x)
 	}
 	for _, address := range fresh {
 		s.enlist(c.Name, true, address)
@@ -140,6 +141,16 @@ func (c StageAddresses) apply(x *execution) error {
 	l.Stage, l.Staged = c.Stage, l.Staged+uint32(len(fresh))
 	s.addressLists.Set(c.Name, &l)
 	return nil
+}
+
+// outdate closes the requests for the staged change that was discarded, because their approvers could no longer review it.
+func (c StageAddresses) outdate(x *execution) {
+	for _, r := range x.state.Approvals().Requests() {
+		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
+		if change, is := asked.(ChangeAddressList); is && change.Name == c.Name && change.Count > 0 && r.Open(x.state.now) {
+			r.end(x, RequestOutdated, "another change of the list was staged")
+		}
+	}
 }
 
 func listSubject(name string) string { return "address-list/" + name }
@@ -170,6 +181,7 @@ func (c ChangeAddressList) apply(x *execution) error {
 	if err := x.restrictAll(); err != nil {
 		return err
 	}
+	from := fmt.Sprintf("%d addresses", l.Count)
 	detail := c.change(x, &l, changed)
 	if !c.Loosens() && len(changed) > 0 {
 		for _, w := range users {
@@ -178,7 +190,7 @@ func (c ChangeAddressList) apply(x *execution) error {
 			s.wallets.Set(w.Key, &next)
 		}
 	}
-	x.emit(Event{Subject: listSubject(c.Name), To: "changed", Reason: c.Reason, Detail: detail})
+	x.emit(Event{Subject: listSubject(c.Name), From: from, To: fmt.Sprintf("%d addresses", l.Count), Reason: c.Reason, Detail: detail})
 	return nil
 }
 
@@ -212,6 +224,9 @@ func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
 		names = append(names, KeyName(fmt.Sprintf("%d more", more)))
 	}
 	why := "this lets " + enumerate(names, "and") + " pay more addresses"
+	if c.Count > 0 {
+		why += "; review them, and compare their hash: conclave wallet address-list " + c.Name + " --staged | sha256sum"
+	}
 	for _, w := range users {
 		class := x.state.KeyRecord(w.Key).Class
 		err = cmp.Or(err, x.need(why, x.state.Wallets().approval(w.Rules.Approvers)), x.demand(class, ActionOf(SetWalletRules{})))
@@ -236,7 +251,7 @@ func (c ChangeAddressList) change(x *execution, l *AddressList, addresses []stri
 	} else {
 		l.Count, detail = l.Count+n, fmt.Sprintf("added=%d", n)
 	}
-	if detail += fmt.Sprintf(" count=%d", l.Count); c.Count > 0 {
+	if c.Count > 0 {
 		s.unlist(c.Name, true)
 		l.Stage, l.Staged, detail = "", 0, detail+fmt.Sprintf(" staged=sha256:%x", c.Staged)
 	} else if c.Loosens() && n > 0 {

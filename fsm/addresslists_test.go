@@ -128,9 +128,12 @@ func TestALargeChangeIsStagedAndApprovedByItsHash(t *testing.T) {
 
 	x.stages("two", append(slices.Clone(many[1:]), mallory))
 	x.turnsDown(c, fsm.CodeConflict, "not those of this change")
+	if r := x.m.State().Approvals().Request(id); r.Ended != fsm.RequestOutdated {
+		t.Errorf("the request for the discarded change is %q", r.Ended)
+	}
 	x.stages("one", many)
 	x.reload()
-	x.must(c)
+	x.approved(c, x.olga, x.omar)
 	x.signs(ether(0, "1", many[7]))
 	x.expect(ether(1, "1", mallory), fsm.CodeDenied, "")
 	lists := x.m.State().AddressLists()

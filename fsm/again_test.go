@@ -223,6 +223,9 @@ func TestEveryCommandIsDecided(t *testing.T) {
 		if _, list := c.(fsm.ChangeAddressList); list {
 			l.restored = listing(t).stage
 		}
+		if _, stop := c.(fsm.CountRefusal); stop {
+			l.restored = atLevel3(t, changed(hotRules(), func(r *fsm.WalletRules) { r.StopAfterRefusals = 5 })).stage
+		}
 		if _, token := c.(fsm.RevokeToken); token {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
@@ -245,7 +248,7 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
 
-	"key.set-address-list": denies(mallory),
+	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
 	"key.set-rules":     fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},

@@ -106,10 +106,13 @@ func (c ReleaseWallet) apply(x *execution) error {
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	from, why := "stopped", "the wallet has stopped because its rules refused too many transactions: find out who asked for them"
+	from, why := "stopped", was.WhyStopped()
 	if ws.Held(was) {
 		from, why = "held", "what the wallet signed before the restore or recovery may be missing from its limits and its history: "+
 			"compare them with the chain"
+		if was.Stopped {
+			why += "; " + was.WhyStopped()
+		}
 	} else if !was.Stopped {
 		return refuse(CodeConflict, "wallet %s is not held", c.Name)
 	}
@@ -122,7 +125,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	}
 	x.state.setKey(k)
 	next := *was
-	if next.Stopped = false; ws.Held(was) {
+	if next.Stopped, next.Refused = false, nil; ws.Held(was) {
 		next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
 		next.Rescue = nil // what it has spent of its budgets may be lost
 	}

@@ -22,11 +22,13 @@ type decision struct {
 	terms    Terms
 	payments []Payment // that count
 	consumes []string  // as far as its spend keeps that: see byWithdrawal
+	revives  string    // the id of a transaction outside the window that it replaces
 	before   *spend    // that it joins
 	known    *signing  // of the same transfer in that spend; nil if it is not a fee bump or a repeat
 	signing  signing
 	rescue   *OpenRescue // as it is afterwards, if it allows the transaction
 	waived   bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
+	routine  bool        // see Assessment
 	crowded  bool        // its spend has no room for another transfer
 
 	accepted   map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
@@ -138,7 +140,7 @@ func (d *decision) takenForCancellation() bool {
 func (d *decision) chainName() string { return d.wallet.Account.Chain.chainName(d.Transfer.ChainID) }
 
 func (d *decision) forbid(format string, args ...any) error {
-	return refuse(CodeDenied, "the rules of wallet %s refuse this: %s", d.Name, fmt.Sprintf(format, args...))
+	return refuse(CodeDenied, "%s%s", forbiddenBy(d.Name), fmt.Sprintf(format, args...))
 }
 
 // needsApprovers notes the first reason for which they must agree, unless they have done so for this transfer in this spend.
@@ -256,6 +258,8 @@ type Assessment struct {
 	Result   Result     // CodeOK, or the refusal
 	Approval string     // why approvers must agree first; empty: they need not
 	Limits   []LimitUse // that it counts against, as they would be afterwards
+	// Routine: only a limit for one destination refuses it. Any customer can reach that, so it is no sign of misuse.
+	Routine bool
 	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.
 	Supersedes []string
 	decision   decision
@@ -266,7 +270,7 @@ func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 	d, err := ws.decide(c, op, by)
 	a := Assessment{Limits: d.limits, decision: d}
 	if err != nil {
-		a.Result = refused(err, 0)
+		a.Result, a.Routine = refused(err, 0), d.routine
 	} else if a.Approval = d.approval; a.Approval == "" && len(d.classRules()) > 0 {
 		a.Approval = "class " + d.key.Class + " demands approval for each use"
 	}

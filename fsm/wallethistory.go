@@ -121,13 +121,16 @@ func (d *decision) detail() string {
 	add("contract", t.Contract)
 	add("method", t.Method)
 	add("withdrawal", t.Withdrawal)
+	replaces, level3 := d.revives, d.state.FeatureLevel() >= WayOutLevel
 	if n := len(d.before.Signings); n > 0 {
-		add("replaces", d.before.Signings[n-1].ID)
+		replaces = d.before.Signings[n-1].ID
+	}
+	if replaces != d.ID || !level3 { // the same transaction can be signed again with another withdrawal id
+		add("replaces", replaces)
 	}
 	if d.signing.Approval != nil || d.rescue != nil {
 		add("approved", "true")
 	}
-	level3 := d.state.FeatureLevel() >= WayOutLevel
 	if level3 {
 		add("owner", t.Owner())
 	}

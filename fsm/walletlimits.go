@@ -10,10 +10,11 @@ import (
 // part is a running total within a limit's own: of what needed no approvers, of one client, or of one destination. The state derives it
 // only for a limit with the matching field.
 type part struct {
-	suffix string // of the total's id
-	cap    Decimal
-	words  string // that follow an amount
-	soft   bool   // above the cap, approvers must agree; otherwise the transfer is refused
+	suffix  string // of the total's id
+	cap     Decimal
+	words   string // that follow an amount
+	soft    bool   // above the cap, approvers must agree; otherwise the transfer is refused
+	routine bool   // see Assessment
 }
 
 // parts lists the totals to which a signing's payment adds beside the limit's own.
@@ -25,7 +26,7 @@ func (l *Limit) parts(g *signing, p Payment) (all []part) {
 		all = append(all, part{suffix: " by " + string(g.By), cap: l.PerClient, words: "for " + string(WhoOf(g.By))})
 	}
 	if l.PerDestination != "" {
-		all = append(all, part{suffix: " to " + p.To, cap: l.PerDestination, words: "to " + p.To})
+		all = append(all, part{suffix: " to " + p.To, cap: l.PerDestination, words: "to " + p.To, routine: true})
 	}
 	return all
 }
@@ -44,8 +45,8 @@ func (g *signing) approved() bool { return g.Approval != nil && g.Approval.Walle
 // tally compares a transaction with the limits that it touches.
 type tally struct {
 	*decision
-	own, was, next       map[string]*big.Int // what the transaction adds to each total, and its spend without it and with it
-	forbidden, exhausted error
+	own, was, next                  map[string]*big.Int // what the transaction adds to each total, and its spend without it and with it
+	forbidden, exhausted, routinely error
 }
 
 // byLimits checks the payments and the fee. It finds what the rules never allow before what is used up for now.
@@ -69,7 +70,8 @@ func (d *decision) byLimits() error {
 		t.check(&Limit{Asset: d.chain.coin().Symbol, PerTransaction: fees.PerTransaction, PerPeriod: fees.PerPeriod}, id, "in fees")
 		d.limits = append(d.limits, d.chain.use(nil, id, t.total))
 	}
-	return cmp.Or(t.forbidden, t.exhausted)
+	d.routine = t.routinely != nil && cmp.Or(t.forbidden, t.exhausted) == nil
+	return cmp.Or(t.forbidden, t.exhausted, t.routinely)
 }
 
 // total is a running total as it would be after the transaction.
@@ -108,6 +110,8 @@ func (t *tally) checkParts(l *Limit, id string) {
 		for _, part := range l.parts(&t.signing, p) {
 			switch id := id + part.suffix; {
 			case !part.cap.exceededBy(t.total(id), a.Decimals):
+			case part.routine:
+				t.routinely = cmp.Or(t.routinely, t.overBudget(id, a, part.cap, part.words))
 			case !part.soft:
 				t.exhausted = cmp.Or(t.exhausted, t.overBudget(id, a, part.cap, part.words))
 			case !t.bumpsUnapproved():

@@ -51,6 +51,11 @@ func TestLimitsForEachClientAndDestination(t *testing.T) {
 	x.must(setRules(withLimit(func(l *fsm.Limit) { l.ApprovalAfter, l.PerClient, l.PerDestination = "", "5", "4" })))
 	x.expect(ether(1, "2", shop), fsm.CodeBudget, "to "+shop+" now: it has spent 3 of its limit of 4")
 	x.expect(ether(1, "3", cold), fsm.CodeBudget, "for app now: it has spent 3 of its limit of 5")
+	for amount, routine := range map[string]bool{"2": true, "3": false} {
+		if a := x.m.State().Wallets().Assess(new(ether(1, amount, shop)), fsm.OpSignTransfer, x.app.id); a.Routine != routine {
+			t.Errorf("%s: routine is %t", a.Result.Message, a.Routine)
+		}
+	}
 
 	x.app = second
 	x.signs(withFee(ether(0, "3", shop), "0.002"), ether(1, "4", cold))

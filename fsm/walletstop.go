@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // MaxRefusals bounds WalletRules.StopAfterRefusals, and so what a wallet remembers of them.
@@ -12,13 +13,28 @@ const MaxRefusals = 1000
 type refusedRequest struct {
 	Hash [32]byte `cbor:"1,keyasint,omitzero"`
 	At   Time     `cbor:"2,keyasint,omitempty"`
+	By   Actor    `cbor:"3,keyasint,omitempty"`
+	Why  string   `cbor:"4,keyasint,omitempty"`
 }
 
 // CountRefusal counts what a wallet's rules have forbidden, and stops the wallet at the number that they set. The node proposes it in
 // the name of the caller, so the leader checks their right to sign.
 type CountRefusal struct {
 	Name KeyName  `cbor:"1,keyasint,omitempty"`
-	Hash [32]byte `cbor:"2,keyasint,omitzero"` // of what was asked, so that a repeat counts once
+	Hash [32]byte `cbor:"2,keyasint,omitzero"`  // of what was asked, so that a repeat counts once
+	Why  string   `cbor:"3,keyasint,omitempty"` // the refusal, for the approvers who release the wallet
+}
+
+// shownRefusals are kept of those that stopped a wallet.
+const shownRefusals = 3
+
+// RefusalOf counts a refusal of what has a hash.
+func RefusalOf(name KeyName, hash [32]byte, message string) CountRefusal {
+	return CountRefusal{name, hash, Misuse{Detail: strings.TrimPrefix(message, forbiddenBy(name))}.Cleaned().Detail}
+}
+
+func forbiddenBy(name KeyName) string {
+	return "the rules of wallet " + string(name) + " refuse this: "
 }
 
 func (c CountRefusal) key() KeyName { return c.Name }
@@ -40,28 +56,39 @@ func (ws Wallets) Counts(c CountRefusal) bool {
 
 func (c CountRefusal) apply(x *execution) error {
 	ws, now := x.state.Wallets(), x.state.now
-	if !ws.Counts(c) {
-		return nil
+	if err := validText("the refusal", c.Why, maxMisuseText); err != nil || !ws.Counts(c) {
+		return err
 	}
 	next := *ws.Of(c.Name)
-	next.Refused = append(next.refusals(now), refusedRequest{c.Hash, now})
-	if n := len(next.Refused); n >= int(next.Rules.StopAfterRefusals) {
-		next.Stopped, next.Refused = true, nil
+	next.Refused = append(next.refusals(now), refusedRequest{c.Hash, now, x.entry.Actor, c.Why})
+	if n := len(next.Refused); n >= int(next.Rules.StopAfterRefusals) || x.alone { // only the entry that stopped it is replayed
+		next.Stopped, next.Refused = true, next.Refused[max(0, n-shownRefusals):]
 		id := x.state.KeyRecord(c.Name).ID
-		x.emit(Event{Subject: keySubject(c.Name), SubjectID: string(id), To: "stopped", Detail: fmt.Sprintf("refusals=%d", n)})
+		x.emit(Event{Subject: keySubject(c.Name), SubjectID: string(id), To: "stopped", Reason: c.Why, Detail: fmt.Sprintf("refusals=%d", n)})
 		x.raise(Misuse{
 			Kind: WalletRefused, Who: x.entry.Actor, Key: c.Name, Which: "stopped", Action: string(OpSignTransfer), First: now, Last: now,
-			Count: 1, Credential: x.entry.Credential.Serial, Detail: next.WhyStopped(),
+			Count: 1, Credential: x.entry.Credential.Serial, Detail: "the wallet is stopped until its approvers release it",
 		}.Cleaned())
 	}
 	x.state.wallets.Set(c.Name, &next)
 	return nil
 }
 
-// WhyStopped says that the wallet is stopped, and how that ends.
+// replay stops the wallet again, so that those who release it after the restore know of the stop.
+func (c CountRefusal) replay(r *restore) Taken {
+	if !r.state.Wallets().Counts(c) {
+		return Taken{}
+	}
+	return r.repeat("", c)
+}
+
+// WhyStopped says that the wallet is stopped, and names the last refusals.
 func (w *Wallet) WhyStopped() string {
-	return fmt.Sprintf("wallet %s is stopped, because its rules have refused too many transactions: "+
-		"find out who asked for them, and have its approvers release it (conclave wallet release %[1]s)", w.Key)
+	text := fmt.Sprintf("wallet %s is stopped after too many refusals", w.Key)
+	for _, r := range w.Refused {
+		text += fmt.Sprintf("; %s was told: %s", WhoOf(r.By), r.Why)
+	}
+	return text
 }
 
 // byStop is no suspension, because a client can cause it: a way out goes to the approvers, and a rescue never gets here.
@@ -69,5 +96,6 @@ func (d *decision) byStop() error {
 	if !d.wallet.Stopped {
 		return nil
 	}
-	return d.unlessWayOut("the number of refusals", refuse(CodeState, "%s", d.wallet.WhyStopped()))
+	const format = "wallet %s is stopped after too many refusals, until its approvers release it (conclave wallet release %[1]s)"
+	return d.unlessWayOut("the number of refusals", refuse(CodeState, format, d.Name))
 }

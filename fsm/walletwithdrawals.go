@@ -23,7 +23,8 @@ type withdrawal struct {
 	// Consumes is used up by every transaction with this id. It allows a replacement once the spend has left the window.
 	Consumes []string `cbor:"5,keyasint,omitempty" level:"3"`
 	// Confirmed is when the confirmation was issued that was accepted for it. That one stays valid for replacements.
-	Confirmed Time `cbor:"6,keyasint,omitempty" level:"3"`
+	Confirmed Time   `cbor:"6,keyasint,omitempty" level:"3"`
+	Last      string `cbor:"7,keyasint,omitempty" level:"3"` // the id of the latest transaction
 }
 
 func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
@@ -105,7 +106,7 @@ func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, a
 	for _, id := range c.Transfer.withdrawals() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
 		if s.FeatureLevel() >= WayOutLevel {
-			u.Consumes, u.Confirmed = slices.Clone(p.Consumes[:min(len(p.Consumes), keptConsumed)]), accepted[id]
+			u.Consumes, u.Confirmed, u.Last = slices.Clone(p.Consumes[:min(len(p.Consumes), keptConsumed)]), accepted[id], c.ID
 		}
 		u.put(s)
 	}
@@ -122,6 +123,7 @@ func (d *decision) byWithdrawal() error {
 		d.consumes = slices.DeleteFunc(slices.Clone(d.after().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
 		switch {
 		case len(d.consumes) > 0:
+			d.revives = used.Last
 		case d.chain.family.exclusion == byBytes:
 			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both", used.ID)
 		default:

@@ -38,7 +38,9 @@ func TestALateReplacementKeepsAnInputOfTheFirstTransaction(t *testing.T) {
 	from := func(inputs string) fsm.SignTransfer { return confirmed(bitcoins(inputs, "1", shop), "w1", at) }
 	x.signs(from("ab"))
 	x.wait(2 * time.Hour)
-	x.signs(from("bc"))
+	if late := x.history(from("bc")); late.Replaces != "tx1" {
+		t.Errorf("the history would count both: %+v", late)
+	}
 	for _, inputs := range []string{"c", "a", "ac"} { // each could be mined with one of the two
 		x.expect(from(inputs), fsm.CodeDenied, "signed already")
 	}

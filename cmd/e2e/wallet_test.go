@@ -85,6 +85,6 @@ func TestWalletRules(t *testing.T) {
 	p.sees(b, "wallet sign", `on the deny list sanctions`)
 	p.sees(b, "wallet sign", `only to addresses in customers`)
 	p.sees(b, "wallet show", `^state +active, stopped`)
-	p.sees(b, "wallet release", `refused too many`)
+	p.sees(b, "wallet release", `payouts was told: 0x6666.* is on the deny list`)
 	p.awaitEvent("wallet-refused")
 }

@@ -19791,7 +19791,7 @@ func (x *ReleaseWalletRequest) GetReason() string {
 }
 
 // ChangeAddressListRequest takes at most 250 addresses. Send a larger tightening in several calls. Stage any other large change: send
-// pieces of at most 5000 addresses with one label in stage, and then that label without addresses. Approvers sign the pieces' hash.
+// pieces of at most 4000 addresses with one label in stage, and then that label without addresses. Approvers sign the pieces' hash.
 type ChangeAddressListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`

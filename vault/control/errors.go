@@ -50,6 +50,7 @@ type Refused struct {
 	Code    fsm.Code `cbor:"code"`
 	Message string   `cbor:"message"`
 	Request string   `cbor:"request,omitempty"` // that waits for approval
+	Routine bool     `cbor:"-"`                 // see fsm.Assessment
 }
 
 func (r *Refused) Error() string { return r.Message }

@@ -62,7 +62,7 @@ const shortPeriod = time.Hour
 func (w Wallet) Cautions() []string {
 	all := w.Warnings()
 	if w.Stopped {
-		all = append(all, w.WhyStopped())
+		all = append(all, w.WhyStopped()+". Its approvers can release it: conclave wallet release "+string(w.Key.Name))
 	}
 	if period := w.Rules.Period; period < shortPeriod {
 		n, unit := period.Seconds(), "second"

@@ -81,10 +81,10 @@ func (c ListChange) command(ls fsm.AddressLists) (fsm.Command, error) {
 	switch n := len(c.Addresses); {
 	case c.Delete && (n > 0 || c.Stage != ""):
 		return nil, invalid("a deletion takes no addresses")
-	case c.Stage != "" && !cmd.Loosens():
+	case !cmd.Loosens() && (c.Stage != "" || n > fsm.MaxChangedAddresses):
 		return nil, invalid("a change that allows less is not staged: send it in calls of %d addresses", fsm.MaxChangedAddresses)
 	case c.Stage == "" && n > fsm.MaxChangedAddresses, n > fsm.MaxStagedAddresses:
-		return nil, invalid("one call takes %d addresses, or %d that are staged, and this has %d",
+		return nil, invalid("one call takes %d addresses, or %d with a label in stage, and this has %d",
 			fsm.MaxChangedAddresses, fsm.MaxStagedAddresses, n)
 	case c.Stage != "" && n == 0 && c.Stage != l.Stage:
 		return nil, &control.Refused{Code: fsm.CodeConflict, Message: "nothing is staged under that label: it was applied, or replaced"}

@@ -17,8 +17,9 @@ func (k *Keeper) refused(ctx context.Context, j job, r Request, why error) error
 	if !is || j.use.Name == "" || refusal.Code == fsm.CodeInvalid {
 		return why
 	}
+	refusal.Routine = j.assessment.Routine
 	k.guard.RecordRefusal(ctx, j.use, why)
-	count := fsm.CountRefusal{Name: j.use.Name, Hash: j.Command.Transfer.Hash()}
+	count := fsm.RefusalOf(j.use.Name, j.Command.Transfer.Hash(), refusal.Message)
 	if j.Command.Transfer.Kind == "" { // no wallet signs it, so it was not decoded
 		count.Hash = sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x", r.Transaction, r.TypedData, r.Message, r.PSBT))
 	}

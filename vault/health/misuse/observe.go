@@ -75,6 +75,7 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 	}
 	switch {
 	case hasCode(c.Err, fsm.CodeBudget) && s.Ledger().Unaccounted(k): // a restore has caused it, and keys-held says so
+	case routine(c.Err):
 	case hasCode(c.Err, fsm.CodeBudget):
 		found(fsm.LimitExhausted, 0, "")
 	case k.Kind().Marks.Wallet && (refused(c.Err) || errors.Is(c.Err, guard.ErrNotFound)): // by its address, without the right
@@ -125,6 +126,11 @@ func (c Call) repeatsRevocation(s *fsm.State, who fsm.Actor) bool {
 func hasCode(err error, codes ...fsm.Code) bool {
 	r, is := errors.AsType[*control.Refused](err)
 	return is && slices.Contains(codes, r.Code)
+}
+
+func routine(err error) bool {
+	r, is := errors.AsType[*control.Refused](err)
+	return is && r.Routine
 }
 
 func awaitsApproval(err error) bool {

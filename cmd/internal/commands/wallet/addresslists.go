@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -166,10 +167,10 @@ func (l *listChange) run(ctx context.Context, e *cli.Env) (err error) {
 	return l.send(ctx, l.kind.Deny, "", looser)
 }
 
-// current learns the list's kind, and returns its addresses if a file is to replace them.
+// current learns the list's kind, and returns its addresses if some may be removed.
 func (l *listChange) current(ctx context.Context) (addresses []string, err error) {
 	var reply *vaultpb.AddressListsReply
-	if l.file != "" {
+	if l.file != "" || len(l.remove) > 0 {
 		reply, err = readList(ctx, l.client, l.Name, false)
 	} else {
 		reply, err = l.client.GetAddressLists(ctx, &vaultpb.GetAddressListsRequest{Name: l.Name, PageSize: 1})
@@ -208,29 +209,37 @@ func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err
 		if remove, err = l.spelled("--remove, item", l.remove); err == nil && len(without(add, remove)) != len(add) {
 			err = cli.BadArgument("--add and --remove name the same address", "")
 		}
+		if absent := without(remove, has); len(absent) > 0 { // a mistyped address would leave the intended one in the list
+			e.Say("warning: %s does not have %s (%d in all)", l.Name, absent[0], len(absent))
+		}
 		return add, remove, err
 	}
 	file, err := e.ReadInput(l.file, maxListFile, "a list of addresses")
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := l.spelled(l.file+", line", strings.Split(string(textfile.Text(file)), "\n"))
+	all, err := l.spelled(l.file+", line", strings.Split(strings.ReplaceAll(string(textfile.Text(file)), "\r", "\n"), "\n"))
 	if err == nil && len(all) == 0 { // as a download that has failed leaves it
 		err = cli.BadArgument(l.file+" has no address; to empty a list, name its addresses with --remove", "")
 	}
 	return without(all, has), without(has, all), err
 }
 
-// spelled returns the distinct addresses as the cluster stores them. A spreadsheet may have put one in quotes.
+// around is what spreadsheets and web pages leave at the ends of an address, visible or not.
+func around(r rune) bool {
+	return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) || strings.ContainsRune(`",;`, r)
+}
+
+// spelled returns the distinct addresses as the cluster stores them.
 func (l *listChange) spelled(where string, texts []string) (all []string, _ error) {
 	for i, text := range texts {
 		text, _, _ = strings.Cut(text, "#")
-		if text = strings.Trim(strings.TrimSpace(text), `",;`); text == "" {
+		if text = strings.TrimFunc(text, around); text == "" {
 			continue
 		}
 		address, err := wallet.ListedAddress(l.kind, text)
 		if err != nil {
-			return nil, cli.BadArgument(fmt.Sprintf("%s %d: %v", where, i+1, err), "")
+			return nil, cli.BadArgument(fmt.Sprintf("%s %d: %v", where, i+1, err), "one address on each line, without a header or other columns")
 		}
 		all = append(all, address)
 	}

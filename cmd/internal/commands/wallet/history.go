@@ -3,6 +3,7 @@ package wallet
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,9 @@ func effect(o cli.Object) any {
 	}
 	if contract := cli.TextOf(o.Get("contract")); contract != "" {
 		parts = append(parts, cli.TextOf(o.Get("method"))+" on "+contract)
+	}
+	if replaced := cli.TextOf(o.Get("replaces")); replaced != "" {
+		parts = append(parts, fmt.Sprintf("replaces %.12s", replaced))
 	}
 	return strings.Join(parts, ", ")
 }
