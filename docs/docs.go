@@ -30,7 +30,7 @@ var Contents = []Section{
 		"aws-kms", "aws-xks", "tang",
 	}},
 	{"Guides: access and approvals", "guides", []string{
-		"onboarding", "contexts", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "from-vault",
+		"onboarding", "contexts", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "passkeys", "from-vault",
 	}},
 	{"Guides: audit", "guides", []string{
 		"audit", "auditor", "reports", "compliance", "syslog", "siem",

@@ -202,6 +202,12 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"request.open", "record that a command is waiting for approval", ByItself, 0, "", 0, 0, nil},
 	{"request.end", "record that a request was executed, rejected or withdrawn, or is outdated", ByItself, 0, "", 0, 0, nil},
 
+	{"passkey.add", "add a passkey with which its holder approves requests", Everybody, Foreseen | Mends | Level3, approveGrant,
+		0, 200, AddPasskey{}},
+	{"passkey.revoke", "revoke a person's passkeys", Holders, Restricts | Rescues | Foreseen | Level3, "", 0, 201, RevokePasskeys{}},
+	{"passkey.address", "set the address of the console in which passkeys are used",
+		Administrators, Restricts | Admits | Level3, approveGrant, 0, 202, SetPasskeyAddress{}},
+
 	{"ceremony.get", "show ceremonies, rosters and sealed shares", Attendants, Recorded, "", 0, 0, nil},
 	{"ceremony.genesis", "start the ceremony that generates the master key", Administrators, Admits, "", 0, 6, StartGenesis{}},
 	{"ceremony.commit", "commit to a custodian's entropy", Attendants, Signed | Foreseen, "", 0, 7, CommitEntropy{}},

@@ -13,6 +13,7 @@ import (
 // TestEveryActionIsWhole: a row that lacks a word, a right or a kind of object would leave somebody else to guess it.
 func TestEveryActionIsWhole(t *testing.T) {
 	objects := []string{"cluster", "node", "certificate", "token", "authority", "ceremony", "roster", "master", "class", "key", "log", "usage", "barrier", "grant", "group", "approval", "request", "factor"}
+	objects = append(objects, "passkey")
 	for d := range fsm.Deeds() {
 		if !slices.Contains(objects, d.Action.On()) || d.Action.Verb() == "" || strings.ToLower(string(d.Action)) != string(d.Action) {
 			t.Errorf("%q does not say what is done to what", d.Action)

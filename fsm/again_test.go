@@ -234,6 +234,9 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			l.restored = clusterAtLevel2(t)
 			l.restored.must(newObject("o"))
 		}
+		if d.Action.On() == "passkey" {
+			l.restored = newFinance(t, 1).stage
+		}
 		l.restored.index++
 		one, _ := l.restored.m.TakeAgain(l.restored.index, fsm.Entry{Command: c, Actor: "spiffe://demo/administrator/alice", Time: l.restored.clock}, l.restored.clock)
 		if !one.Applied && one.Held == "" {
@@ -249,6 +252,8 @@ var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
+
+	"passkey.revoke": fsm.RevokePasskeys{Who: "olga"}, "passkey.address": fsm.SetPasskeyAddress{Address: "https://new.example.com"},
 
 	"key.set-template": webTemplate("dns:shop.example.com"), "key.delete-template": fsm.DeleteTemplate{Key: "ca", Name: "web"},
 	"key.set-rules":     fsm.SetWalletRules{Name: "hot", Rules: withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })},

@@ -14,6 +14,8 @@ type Approval struct {
 	Operation string   `cbor:"1,keyasint,omitempty"` // one of ApprovalOperations
 	Quorum    uint32   `cbor:"2,keyasint,omitempty"` // how many, from 1
 	Groups    []string `cbor:"3,keyasint,omitempty"` // whose members count, sorted; empty: the custodians
+	// Passkeys is how many of the approvals may come from passkeys. The others need the approver's own program.
+	Passkeys uint32 `cbor:"4,keyasint,omitempty" level:"3"`
 }
 
 // Operations that are named outside the table of actions.
@@ -55,12 +57,16 @@ func (a Approval) groups() []string {
 
 // Quota is how many of whom, such as "2 of @officers".
 func (a Approval) Quota() string {
-	return fmt.Sprintf("%d of @%s", a.Quorum, strings.Join(a.groups(), ", @"))
+	quota := fmt.Sprintf("%d of @%s", a.Quorum, strings.Join(a.groups(), ", @"))
+	if a.Passkeys > 0 {
+		quota += fmt.Sprintf(" (up to %d by passkey)", a.Passkeys)
+	}
+	return quota
 }
 
 // lower reports whether fewer people, or others, can approve than by an earlier rule.
 func (a Approval) lower(was Approval) bool {
-	return was.Quorum > 0 && (a.Quorum < was.Quorum || !within(a.groups(), was.groups()))
+	return was.Quorum > 0 && (a.Quorum < was.Quorum || a.Passkeys > was.Passkeys || !within(a.groups(), was.groups()))
 }
 
 func (a Approval) normal() Approval {
@@ -83,7 +89,7 @@ func (a Approval) valid(ofClass bool) error {
 			return err
 		}
 	}
-	return nil
+	return a.validPasskeys()
 }
 
 func approvalOf(all []Approval, operation string) Approval {
@@ -158,17 +164,28 @@ func (as Approvals) members(a Approval, instead *Group) (all []Member) {
 	return all
 }
 
-// living are the people who could approve by a rule now, each once.
-func (as Approvals) living(a Approval, instead *Group) (all []Who) {
+// validOrigins has the origin of every certificate that can approve now.
+func (as Approvals) validOrigins() map[string]bool {
 	valid := map[string]bool{}
 	for _, c := range as.state.certificates.Values() {
 		if c.Token == nil && c.valid(as.state.now) && !as.state.Compromises().Stolen(c.Key) {
 			valid[c.origin()] = true
 		}
 	}
+	return valid
+}
+
+// living are the people who could approve by a rule now, each once.
+func (as Approvals) living(a Approval, instead *Group) (all []Who) {
+	valid := as.validOrigins()
 	for _, m := range as.members(a, instead) {
 		if (valid[m.Origin] || m.Who.role() == RoleCustodian && m.Who.known(as.state) == nil) && !slices.ContainsFunc(all, m.Who.samePerson) {
 			all = append(all, m.Who)
+		}
+	}
+	for _, p := range as.passkeysFor(a, instead) {
+		if !slices.ContainsFunc(all, p.Holder.Who.samePerson) {
+			all = append(all, p.Holder.Who)
 		}
 	}
 	return all
@@ -218,7 +235,7 @@ func (as Approvals) Counted(r *ChangeRequest, a Approval) (people []Who) {
 			people, keys[key] = append(people, m.Who), true
 		}
 	}
-	return people
+	return append(people, as.countedByPasskey(r, a, people)...)
 }
 
 // Approved reports whether every rule of a request has its quorum.
@@ -233,7 +250,11 @@ func (a Approval) attainable(x *execution) error {
 			return err
 		}
 	}
-	if n := len(x.state.Approvals().living(a, nil)); n < int(a.Quorum) && !x.alone {
+	if n := x.state.Approvals().Capacity(a); n < int(a.Quorum) && !x.alone {
+		if a.Passkeys > 0 {
+			return refuse(CodeConflict, "%s would need %s, but only %d of those approvals can be given: members need a valid certificate "+
+				"or a passkey (conclave group list, conclave passkey list)", a.Operation, a.Quota(), n)
+		}
 		return refuse(CodeConflict, "%s would need %s, but only %d can approve: approvers must be custodians, or members with a valid "+
 			"certificate (conclave group list)", a.Operation, a.Quota(), n)
 	}
@@ -260,7 +281,7 @@ func (c RequireApproval) apply(x *execution) error {
 	rule, was := c.Rule.normal(), x.state.Approvals().Rule(c.Rule.Operation)
 	checked := rule
 	checked.Quorum = max(rule.Quorum, 1)
-	if err := cmp.Or(checked.valid(false), ValidReason(c.Reason), rule.attainable(x)); err != nil {
+	if err := cmp.Or(checked.valid(false), rule.validPasskeys(), ValidReason(c.Reason), rule.attainable(x)); err != nil {
 		return err
 	}
 	rules := slices.DeleteFunc(slices.Clone(x.state.cluster.Approvals), func(a Approval) bool { return a.Operation == rule.Operation })
@@ -370,12 +391,12 @@ type Needs struct {
 	Why   string
 }
 
-// add keeps one rule for each set of groups: the one with the highest quorum.
+// add keeps one rule for each set of groups: the strictest.
 func (n *Needs) add(why string, rule Approval) {
 	n.Why = cmp.Or(n.Why, why)
 	if i := slices.IndexFunc(n.Rules, func(a Approval) bool { return slices.Equal(a.groups(), rule.groups()) }); i < 0 {
 		n.Rules = append(n.Rules, rule)
-	} else if rule.Quorum > n.Rules[i].Quorum {
-		n.Rules[i] = rule
+	} else {
+		n.Rules[i] = n.Rules[i].strictest(rule)
 	}
 }

@@ -63,6 +63,8 @@ type Consent struct {
 	Serial    string            `cbor:"2,keyasint,omitempty"` // of his certificate; empty for a custodian
 	Signature warrant.Signature `cbor:"3,keyasint,omitzero"`
 	At        Time              `cbor:"4,keyasint,omitempty"`
+
+	Passkey *warrant.Assertion `cbor:"5,keyasint,omitempty" level:"3"` // instead of Serial and Signature
 }
 
 // ExpiresAt is when it can no longer be executed.
@@ -148,14 +150,17 @@ func (x *execution) request() (*ChangeRequest, error) {
 	}
 	needs := trial.probe.Rules
 	for i, rule := range needs {
-		n := len(x.state.Approvals().Approvers(rule, x.entry.Actor))
+		n := x.state.Approvals().capacity(rule, nil, WhoOf(x.entry.Actor))
 		if n >= int(rule.Quorum) {
 			continue
 		}
 		roster, convened := x.state.Roster()
 		self, _ := x.state.Approvals().recorded(x.entry.Actor, x.entry.Credential.Serial, x.entry.Credential.Key)
-		living := len(x.state.Approvals().living(rule, nil))
-		if slices.Contains(x.state.Approvals().members(rule, nil), self) { // and not by his name, which an administrator can choose
+		living := x.state.Approvals().Capacity(rule)
+		seated := slices.Contains(x.state.Approvals().members(rule, nil), self) // and not by his name, which an administrator can choose
+		if rule.Passkeys > 0 && (seated || x.state.Approvals().seatedByProvider(rule, x.entry.Actor)) {
+			living = n
+		} else if seated {
 			living--
 		}
 		if !convened || !x.deed.Has(Mends) || living >= int(rule.Quorum) {
@@ -286,9 +291,14 @@ func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
 	if on := x.state.Concerned(x.entry.Command); on.Name != "" {
 		detail += " key=" + string(on.Name)
 	}
+	page := x.state.Passkeys().RequestPage(r.ID())
+	if page != "" {
+		page = " page=" + page
+	}
 	x.emit(Event{
 		Action: "request.open", Subject: r.subject(), SubjectID: r.ID(), To: "open",
-		Detail: detail + " needs=" + approvalsText(r.Needs) + " expires=" + stamp(r.ExpiresAt()) + " hash=" + hex.EncodeToString(hash[:]),
+		Detail: detail + " needs=" + approvalsText(r.Needs) +
+			" expires=" + stamp(r.ExpiresAt()) + " hash=" + hex.EncodeToString(hash[:]) + page,
 	})
 	return r.waiting(x.state)
 }
@@ -308,7 +318,7 @@ func (r *ChangeRequest) waiting(s *State) error {
 		if len(have) >= int(rule.Quorum) || len(missing) == shown {
 			continue
 		}
-		can := slices.DeleteFunc(s.Approvals().Approvers(rule, r.By), func(w Who) bool { return slices.ContainsFunc(have, w.samePerson) })
+		can := s.Approvals().Outstanding(r, rule)
 		if len(can) > shown {
 			can = append(can[:shown], "…")
 		}
@@ -343,6 +353,8 @@ type DecideRequest struct {
 	Approve   bool              `cbor:"2,keyasint,omitempty"`
 	Reason    string            `cbor:"3,keyasint,omitempty"`
 	Signature warrant.Signature `cbor:"4,keyasint,omitzero"` // over warrant.VerdictMessage
+
+	Passkey *warrant.Assertion `cbor:"5,keyasint,omitempty" level:"3"` // instead of Signature, over warrant.Challenge
 }
 
 func (c DecideRequest) apply(x *execution) error {
@@ -354,7 +366,7 @@ func (c DecideRequest) apply(x *execution) error {
 	switch {
 	case r != nil && c.Approve && WhoOf(who).samePerson(WhoOf(r.By)):
 		return refuse(CodeDenied, "you cannot approve your own request, in any role")
-	case r == nil || who != r.By && !as.MayDecide(r, who, shown):
+	case r == nil || who != r.By && !as.MayDecide(r, who, shown) && (c.Passkey == nil || len(as.DecidingPasskeys(r, who)) == 0):
 		return refuse(CodeDenied, "there is no such request, or you are not among its approvers with this credential; see conclave request list")
 	case r.Ended != "":
 		return refuse(CodeConflict, "request %s is closed: it was %s", r.ID(), r.Ended)
@@ -363,6 +375,8 @@ func (c DecideRequest) apply(x *execution) error {
 	case who == r.By:
 		r.end(x, RequestWithdrawn, c.Reason)
 		return nil
+	case c.Passkey != nil:
+		return c.withPasskey(x, r)
 	case sha256.Sum256(c.Signature.Key) != shown.Key || !c.Signature.Verifies(r.message(c.Approve)):
 		return refuse(CodeDenied, "your signature is missing or does not cover this decision on request %s", r.ID())
 	}

@@ -252,7 +252,7 @@ func (is Class) attainable(x *execution, was Class) error {
 		}
 	}
 	for _, a := range is.Approvals {
-		if had := was.Approval(a.Operation); had.Quorum != a.Quorum || !slices.Equal(had.Groups, a.Groups) {
+		if had := was.Approval(a.Operation); had.Quorum != a.Quorum || had.Passkeys != a.Passkeys || !slices.Equal(had.Groups, a.Groups) {
 			if err := a.attainable(x); err != nil {
 				return err
 			}

@@ -119,6 +119,9 @@ func approvalsText(all []Approval) string {
 		if len(a.Groups) > 0 {
 			part += ":" + strings.Join(a.Groups, "+")
 		}
+		if a.Passkeys > 0 {
+			part += fmt.Sprintf(":passkeys=%d", a.Passkeys)
+		}
 		parts = append(parts, part)
 	}
 	return strings.Join(parts, ",")

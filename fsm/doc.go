@@ -32,6 +32,7 @@
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, words
+//	passkeys               passkey, passkeyapproval
 //	nodes                  nodes, capability, serving, authority, restart, view
 //	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master
 //	restore and migration  epoch, held, again, taint, migration

@@ -69,6 +69,9 @@ type Cluster struct {
 	Migration *Migration `cbor:"61,keyasint,omitempty" level:"2"` // nil, unless release f15aee9 initialised the cluster
 
 	Lease LeaseLength `cbor:"62,keyasint,omitzero" level:"3"`
+
+	// PasskeyAddress is the origin of the console in which passkeys are used, such as https://vault.example.com; empty: none is set.
+	PasskeyAddress string `cbor:"70,keyasint,omitempty" level:"3"`
 }
 
 // FormerNode is a node that was removed.

@@ -322,6 +322,7 @@ func (c DistrustAuthority) apply(x *execution) error {
 	x.emit(Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: a.Match, Reason: c.Reason})
 	x.endSessions(a.Name, "", "its provider was removed")
 	x.endRequestsOf(func(who string) bool { return strings.HasPrefix(who, a.Name+"/") }, "the requester's authority is no longer trusted")
+	x.revokePasskeys(func(p *Passkey) bool { return p.Holder.Who.Authority() == a.Name }, "its holder's provider was removed")
 	return nil
 }
 
@@ -400,6 +401,7 @@ func (c DenyForeign) apply(x *execution) error {
 		if told("accepted", "denied", name); name != "" {
 			x.endSessions(a.Name, name, "its holder was denied")
 			x.endRequestsOf(func(who string) bool { return x.state.cluster.sameForeign(who, a.Name+"/"+name) }, "the requester was denied")
+			x.revokePasskeys(func(p *Passkey) bool { return p.Holder.Who.Alike(Who(a.Name + "/" + name)) }, "its holder was denied")
 		}
 	}
 	x.state.foreign.Set(a.Name, &a)

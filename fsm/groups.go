@@ -198,7 +198,7 @@ func (c ChangeGroup) apply(x *execution) error {
 	for _, rule := range x.state.Approvals().naming(c.Name) {
 		if len(c.Add) > 0 {
 			err = x.need("group "+c.Name+" approves "+rule.Operation, rule)
-		} else if n := len(x.state.Approvals().living(rule, &next)); n < int(rule.Quorum) && n < len(x.state.Approvals().living(rule, nil)) && !x.alone {
+		} else if n := x.state.Approvals().capacity(rule, &next, ""); n < min(int(rule.Quorum), x.state.Approvals().Capacity(rule)) && !x.alone {
 			err = refuse(CodeConflict, "%s needs %s, and only %d approvers would remain: add one first; "+
 				"to stop an approver immediately, revoke their certificate", rule.Operation, rule.Quota(), n)
 		}
@@ -220,6 +220,7 @@ func (c ChangeGroup) apply(x *execution) error {
 		detail := "who=" + Quoted(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")
 		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: detail})
 	}
+	x.unseatPasskeys(&next)
 	return nil
 }
 

@@ -53,6 +53,7 @@ type State struct {
 	changeRequests sorted[string, *ChangeRequest]
 	factors        sorted[Actor, *Factor]
 	people         sorted[string, *person]
+	passkeys       sorted[string, *Passkey]
 
 	graces sorted[string, *Grace]
 	held   sorted[uint64, *heldBarrier]
@@ -115,6 +116,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(18, func(s *State) *sorted[string, *ChangeRequest] { return &s.changeRequests }, func(r *ChangeRequest) string { return r.ID() }, nil),
 		table(19, func(s *State) *sorted[Actor, *Factor] { return &s.factors }, func(f *Factor) Actor { return f.Holder }, nil),
 		table(20, func(s *State) *sorted[string, *person] { return &s.people }, func(p *person) string { return p.Subject }, nil),
+		table(70, func(s *State) *sorted[string, *Passkey] { return &s.passkeys }, (*Passkey).ID, nil),
 		table(21, func(s *State) *sorted[string, *Grace] { return &s.graces }, func(g *Grace) string { return graceID(g.Node, g.Boot) }, nil),
 		table(22, func(s *State) *sorted[uint64, *heldBarrier] { return &s.held }, func(b *heldBarrier) uint64 { return b.Index }, nil),
 		table(23, func(s *State) *sorted[string, *formerSubject] { return &s.former }, func(f *formerSubject) string { return f.Subject }, nil),

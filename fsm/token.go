@@ -200,4 +200,5 @@ func (x *execution) revoke(certificates []Certificate, reason string) {
 		}
 	}
 	x.revokeChildren()
+	x.revokePasskeysOf(certificates)
 }

@@ -90,7 +90,7 @@ func (ws Wallets) Held(w *Wallet) bool { return w.Epoch != ws.state.cluster.Epoc
 // approval is the rule of a wallet's approvers.
 func (ws Wallets) approval(a Approvers) Approval {
 	roster, _ := ws.state.Roster()
-	rule := Approval{Operation: approveWallet, Quorum: cmp.Or(a.Count, roster.Threshold)}
+	rule := Approval{Operation: approveWallet, Quorum: cmp.Or(a.Count, roster.Threshold), Passkeys: a.Passkeys}
 	if a.group() != CustodiansGroup {
 		rule.Groups = []string{a.Group}
 	}

@@ -14,6 +14,7 @@ import (
 func everyRule() fsm.WalletRules {
 	r := hotRules()
 	r.Messages, r.Addresses = []string{"Log in"}, 10
+	r.Approvers.Passkeys = 1
 	c := &r.Chains[0]
 	c.Native, c.MaxCalldata, c.Fees.DataPerByte, c.Safes = "ETH", 100, "0.000001", []string{cold}
 	c.Limits[0].ConfirmedBy = []byte("ledger")

@@ -14,6 +14,8 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	switch {
 	case r.Period < was.Period:
 		return "the period is shorter"
+	case r.Approvers.Passkeys > was.Approvers.Passkeys:
+		return "more approvals may come from passkeys"
 	case r.Approvers != was.Approvers && !moreApprovers:
 		return "fewer people, or others, approve"
 	case r.Rescue != was.Rescue:

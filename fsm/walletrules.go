@@ -53,6 +53,8 @@ type WalletRules struct {
 type Approvers struct {
 	Group string `cbor:"1,keyasint,omitempty"` // empty: the custodians
 	Count uint32 `cbor:"2,keyasint,omitempty"`
+
+	Passkeys uint32 `cbor:"3,keyasint,omitempty" level:"3"` // see Approval.Passkeys
 }
 
 // ChainRules are the rules for one chain.
@@ -212,7 +214,7 @@ func (r *WalletRules) check(a Account, payable func(string) bool) error {
 	if size := len(must(encoding.Marshal(r))); size > maxRules {
 		return invalid("the rules have %d bytes; the limit is %d, which is about 600 addresses", size, maxRules)
 	}
-	if err := cmp.Or(validTexts("the beginning of a message", r.Messages), ValidPersonName(r.Approvers.group())); err != nil {
+	if err := cmp.Or(validTexts("the beginning of a message", r.Messages), r.Approvers.check()); err != nil {
 		return err
 	}
 	for i := range r.Chains {

@@ -33,13 +33,13 @@ var readable = []string{
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
 	"AnalyseIncident", "AnalyseDismissal", "GetMount", "ListMounts",
 	"GetWallet", "ListWallets", "GetWalletAddress", "CheckTransaction", "WalletHistory",
-	"GetObject", "LocateObjects",
+	"GetObject", "LocateObjects", "ListPasskeys",
 }
 
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.
 var own = []string{
 	"IssueCertificate", "RevokeCertificate", "RenewToken", "GetProvider", "Login", "RelayLogin", "ExchangeToken",
-	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest", "OfferCard",
+	"EnrolFactor", "AddSecurityKey", "VerifyFactor", "ResetFactor", "ExecuteRequest", "OfferCard", "AddPasskey", "RevokePasskeys",
 }
 
 // carries reports whether a method only carries other methods' requests: see TestEveryUnaryKeyOperationIsAnItem.

@@ -84,7 +84,7 @@ type player struct {
 func (s *stage) pester(m protoreflect.MethodDescriptor, n int) {
 	const patience = 300
 	heard := map[kind.Kind]int{}
-	reached := m.Name() == "AddSecurityKey" // only a security key can make what gets past its parser
+	reached := m.Name() == "AddSecurityKey" || m.Name() == "AddPasskey" // only a security key can make what gets past its parser
 	for made, random := range s.in.requests(m) {
 		var err error
 		for _, p := range []player{s.user, s.admin} {

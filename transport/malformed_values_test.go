@@ -41,6 +41,7 @@ var goodTexts = map[string]string{
 	"algorithm algorithms":                   "ed25519 ecdsa-p256 aes-256-gcm hmac-sha256 ecdsa-p384 ecdh-p256 ml-kem-768",
 	"node":                                   "n1 n1 n9",
 	"role":                                   "user user auditor administrator custodian node",
+	"SetPasskeyAddressRequest.address":       "https://vault.example.com https://Vault.example.com:7300/console/",
 	"form":                                   "ecdh",
 	"template Template.name":                 "web",
 	"who as identity actor owner add remove": "bob carl user/bob administrator/ada @team",
@@ -151,7 +152,7 @@ func blank(of protoreflect.MessageDescriptor) protoreflect.Message {
 // needed are the fields without which a call ends at once.
 var needed = strings.Fields(`request_id name reason template algorithm role who path action node custodian data plaintext ciphertext id ceremony recipient peer file form csr
 	class rule operation authority roster limit lease usage_log min_destroy_wait revision time code previous identity match
-	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain`)
+	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain SetPasskeyAddressRequest.address`)
 
 // message has the needed fields, and a share of the others.
 func (in *inventor) message(of protoreflect.MessageDescriptor, share float64) protoreflect.Message {

@@ -54,8 +54,8 @@ part cert-manager "cert-manager's own code issues certificates through Vault's P
 part browser "the driver of Chromium finds the faults that are planted in pages" slice=21 \
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" slice=21 \
-  package=interop/console pages="console" install="$chromium jq" \
-  covers="transport/console/ vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
+  package=interop/console pages="console passkeys" install="$chromium jq" \
+  covers="transport/console/ fsm/passkey fsm/warrant/assertion vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
   package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
   covers="vault/identity/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"

@@ -29,7 +29,8 @@ func (s approvalsServer) ListApprovals(ctx context.Context, _ *vaultpb.ListAppro
 		for _, class := range append([]fsm.Class{{Approvals: now.Approvals().Rules()}}, now.Classes().All()...) {
 			for _, a := range class.Approvals {
 				reply.Items = append(reply.Items, &vaultpb.ApprovalRule{
-					Class: class.Name, Operation: a.Operation, Quorum: a.Quorum, Groups: a.Groups, Approvers: uint32(len(now.Approvals().Approvers(a, ""))),
+					Class: class.Name, Operation: a.Operation, Quorum: a.Quorum, Groups: a.Groups, Passkeys: a.Passkeys,
+					Approvers: uint32(now.Approvals().Capacity(a)),
 				})
 			}
 		}
@@ -65,6 +66,7 @@ func (s approvalsServer) DecideRequest(ctx context.Context, r *vaultpb.DecideReq
 	return as(ctx, func(c policy.Principal) (*vaultpb.RequestReply, error) {
 		return requestReply(s.vault.Access.Decide(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.DecideRequest{
 			ID: r.GetId(), Approve: r.GetApprove(), Reason: r.GetReason(), Signature: warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
+			Passkey: assertionFromPB(r.GetPasskey()),
 		}))
 	})
 }
@@ -94,7 +96,9 @@ func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 			return &vaultpb.Quorum{Needs: q.Quota(), Have: each(q.Have, name), Can: each(q.Can, name)}
 		}),
 		Consents: each(r.Consents, func(c fsm.Consent) *vaultpb.Consent {
-			return &vaultpb.Consent{By: string(c.By), At: stamp(c.At), SigningKey: c.Signature.Key, Signature: c.Signature.Value}
+			return &vaultpb.Consent{
+				By: string(c.By), At: stamp(c.At), SigningKey: c.Signature.Key, Signature: c.Signature.Value, Passkey: assertionToPB(c.Passkey),
+			}
 		}),
 	}
 }

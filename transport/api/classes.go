@@ -103,11 +103,11 @@ func budgetFromPB(b *vaultpb.Budget) fsm.Budget {
 }
 
 func approvalToPB(a fsm.Approval) *vaultpb.Approval {
-	return &vaultpb.Approval{Operation: a.Operation, Quorum: a.Quorum, Groups: a.Groups}
+	return &vaultpb.Approval{Operation: a.Operation, Quorum: a.Quorum, Groups: a.Groups, Passkeys: a.Passkeys}
 }
 
 func approvalFromPB(a *vaultpb.Approval) fsm.Approval {
-	return fsm.Approval{Operation: a.GetOperation(), Quorum: a.GetQuorum(), Groups: a.GetGroups()}
+	return fsm.Approval{Operation: a.GetOperation(), Quorum: a.GetQuorum(), Groups: a.GetGroups(), Passkeys: a.GetPasskeys()}
 }
 
 func checkToPB(c fsm.ClassCheck) *vaultpb.CheckClassReply {

@@ -82,7 +82,7 @@ func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
 		DenyLists: r.DenyLists, StopAfterRefusals: r.StopAfterRefusals, ChangeAddresses: r.ChangeAddresses,
 	}
 	if r.Approvers != (fsm.Approvers{}) {
-		rules.Approvers = &vaultpb.WalletApprovers{Group: r.Approvers.Group, Count: r.Approvers.Count}
+		rules.Approvers = &vaultpb.WalletApprovers{Group: r.Approvers.Group, Count: r.Approvers.Count, Passkeys: r.Approvers.Passkeys}
 	}
 	return rules
 }
@@ -115,7 +115,7 @@ func chainRulesToPB(c fsm.ChainRules) *vaultpb.ChainRules {
 
 func rulesFromPB(r *vaultpb.WalletRules) (fsm.WalletRules, error) {
 	rules := fsm.WalletRules{
-		Period: duration(r.GetPeriod()), Approvers: fsm.Approvers{Group: r.GetApprovers().GetGroup(), Count: r.GetApprovers().GetCount()},
+		Period: duration(r.GetPeriod()), Approvers: approversFromPB(r.GetApprovers()),
 		Rescue: r.GetRescue(), Addresses: r.GetAddresses(), Chains: each(r.GetChains(), chainRulesFromPB), Messages: r.GetMessages(),
 		DenyLists: r.GetDenyLists(), StopAfterRefusals: r.GetStopAfterRefusals(), ChangeAddresses: r.GetChangeAddresses(),
 	}

@@ -109,6 +109,11 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Approvals_LiftLockdown_FullMethodName:    {Cost: pipeline.Heavy},
 	vaultpb.Approvals_ListLockdowns_FullMethodName:   {Cost: pipeline.Heavy},
 
+	vaultpb.Approvals_ListPasskeys_FullMethodName:      {Cost: pipeline.Heavy},
+	vaultpb.Approvals_AddPasskey_FullMethodName:        {Cost: pipeline.Heavy},
+	vaultpb.Approvals_RevokePasskeys_FullMethodName:    {Cost: pipeline.Heavy},
+	vaultpb.Approvals_SetPasskeyAddress_FullMethodName: {Cost: pipeline.Heavy},
+
 	vaultpb.Logins_GetProvider_FullMethodName:    {Cost: pipeline.Lookup, Anonymous: true},
 	vaultpb.Logins_Login_FullMethodName:          {Cost: pipeline.Heavy, Anonymous: true},
 	vaultpb.Logins_RelayLogin_FullMethodName:     {Cost: pipeline.Heavy, Anonymous: true},

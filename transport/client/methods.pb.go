@@ -451,6 +451,28 @@ func (c *Client) ExecuteRequest(ctx context.Context, in *vaultpb.ExecuteRequestR
 	return invoke[vaultpb.RequestReply](ctx, c, vaultpb.Approvals_ExecuteRequest_FullMethodName, in, opts)
 }
 
+// ListPasskeys returns the address at which passkeys are used, and the caller's passkeys. A caller who may list groups sees all.
+func (c *Client) ListPasskeys(ctx context.Context, in *vaultpb.ListPasskeysRequest, opts ...grpc.CallOption) (*vaultpb.ListPasskeysReply, error) {
+	return invoke[vaultpb.ListPasskeysReply](ctx, c, vaultpb.Approvals_ListPasskeys_FullMethodName, in, opts)
+}
+
+// AddPasskey asks to record a WebAuthn credential with which the caller approves requests. It always needs approval, and
+// ExecuteRequest completes it.
+func (c *Client) AddPasskey(ctx context.Context, in *vaultpb.AddPasskeyRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_AddPasskey_FullMethodName, in, opts)
+}
+
+// RevokePasskeys revokes one passkey of a person, or all of them. Their approvals stop counting.
+func (c *Client) RevokePasskeys(ctx context.Context, in *vaultpb.RevokePasskeysRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_RevokePasskeys_FullMethodName, in, opts)
+}
+
+// SetPasskeyAddress sets the address of the console in which passkeys are used. Another address revokes every passkey, and then
+// needs approval.
+func (c *Client) SetPasskeyAddress(ctx context.Context, in *vaultpb.SetPasskeyAddressRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
+	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Approvals_SetPasskeyAddress_FullMethodName, in, opts)
+}
+
 // StartLockdown suspends all keys of a class, a label or an owner, including keys created later. When the call returns, no node uses
 // them.
 func (c *Client) StartLockdown(ctx context.Context, in *vaultpb.LockdownRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {

@@ -59,7 +59,8 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 	reply, err := v.CheckKeyChange(v.ctx(), req)
 	o.Refused, o.After, o.Factor = reply.GetRefused(), reply.GetKey(), strings.Contains(reply.GetRefused(), fsm.ShowFactor)
 	for _, rule := range reply.GetNeeds() {
-		o.Needs = append(o.Needs, "approval by "+fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups()}.Quota())
+		needs := fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}
+		o.Needs = append(o.Needs, "approval by "+needs.Quota())
 	}
 	return o, err
 }

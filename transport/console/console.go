@@ -93,6 +93,7 @@ func New(conn grpc.ClientConnInterface, node Node) *Console {
 	c.open("GET login/callback", backFromProvider)
 	c.open("POST logout", logout)
 	c.handle("POST you/key", addSecurityKey)
+	c.handlePasskeys()
 	return c
 }
 

@@ -3,7 +3,8 @@
 // It has no rights of its own and decides nothing. A page calls the API with the visitor's credential. It first asks what the visitor may do (visit.may), so that looking
 // leaves no refusals in the logs. What it says of a status or a change comes from package advice, as on the command line.
 //
-// A node serves it on its port (New). A person's own machine serves it on loopback, with the credential of the command line (Local); only there is an approval signed.
+// A node serves it on its port (New). A person's own machine serves it on loopback, with the credential of the command line (Local); only there is an approval signed
+// with that credential. On a node, an approval needs a passkey (passkeys.go).
 //
 //	console.go    the routes, the headers, and what all pages share
 //	session.go    the sealed cookies            login.go      token, certificate, second factor     provider.go  OpenID Connect
@@ -17,7 +18,8 @@
 //	pages/        the templates                 assets/       style and scripts, served as they are
 //
 // What may not change: no share, and no private key, passes through a page. No token reaches a script or an address. A GET changes nothing but the session.
-// Every page works without script, but for live updates and security keys. The policy in console.go allows no inline script or style.
+// Every page works without script, but for live updates, security keys and passkeys.
+// The policy in console.go allows no inline script or style.
 //
 // DESIGN.md has the reasons. The tests in a real browser are in interop/console.
 package console

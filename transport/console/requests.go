@@ -33,6 +33,8 @@ type request struct {
 	Again    string       // the page on which it is repeated; empty: none
 	Yours    bool         // the visitor has asked
 	Decides  bool         // the viewer can approve it
+
+	Passkey *passkeyVerdict // nil: the viewer cannot decide it with one
 }
 
 // About tells it from others of its action, in a list.
@@ -163,6 +165,9 @@ func (v *visit) showRequest(problem error) error {
 		if r.Current, err = v.key(r.Key); kind.Of(err) == kind.Denied || kind.Of(err) == kind.NotFound {
 			err = nil
 		}
+	}
+	if err == nil {
+		r.Passkey, err = v.passkeyVerdict(r)
 	}
 	if err != nil {
 		return err

@@ -4735,6 +4735,7 @@ type Approval struct {
 	Operation     string                 `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	Quorum        uint32                 `protobuf:"varint,2,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	Groups        []string               `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	Passkeys      uint32                 `protobuf:"varint,4,opt,name=passkeys,proto3" json:"passkeys,omitempty"` // how many of the approvals may come from passkeys; the others need the approver's own program
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4788,6 +4789,13 @@ func (x *Approval) GetGroups() []string {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *Approval) GetPasskeys() uint32 {
+	if x != nil {
+		return x.Passkeys
+	}
+	return 0
 }
 
 type CreateClassRequest struct {
@@ -12983,7 +12991,7 @@ type Membership struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	Certificate   string                 `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"` // serial number of the certificate with which the member approves; their own renewals of it also count
-	Approves      bool                   `protobuf:"varint,4,opt,name=approves,proto3" json:"approves,omitempty"`      // the certificate is valid, or the member is a custodian
+	Approves      bool                   `protobuf:"varint,4,opt,name=approves,proto3" json:"approves,omitempty"`      // the certificate is valid, or the member is a custodian or has a passkey for the group
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14242,6 +14250,7 @@ type ApprovalRule struct {
 	Quorum        uint32                 `protobuf:"varint,3,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`        // empty: the custodians
 	Approvers     uint32                 `protobuf:"varint,5,opt,name=approvers,proto3" json:"approvers,omitempty"` // how many people could approve now
+	Passkeys      uint32                 `protobuf:"varint,6,opt,name=passkeys,proto3" json:"passkeys,omitempty"`   // how many of the approvals may come from passkeys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14307,6 +14316,13 @@ func (x *ApprovalRule) GetGroups() []string {
 func (x *ApprovalRule) GetApprovers() uint32 {
 	if x != nil {
 		return x.Approvers
+	}
+	return 0
+}
+
+func (x *ApprovalRule) GetPasskeys() uint32 {
+	if x != nil {
+		return x.Passkeys
 	}
 	return 0
 }
@@ -14770,6 +14786,7 @@ type Consent struct {
 	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	SigningKey    []byte                 `protobuf:"bytes,3,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
 	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	Passkey       *PasskeyAssertion      `protobuf:"bytes,5,opt,name=passkey,proto3" json:"passkey,omitempty"` // instead of signing_key and signature
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14832,6 +14849,466 @@ func (x *Consent) GetSignature() []byte {
 	return nil
 }
 
+func (x *Consent) GetPasskey() *PasskeyAssertion {
+	if x != nil {
+		return x.Passkey
+	}
+	return nil
+}
+
+// PasskeyAssertion is what navigator.credentials.get returned for the Challenge of fsm/warrant. Assertion.Check there verifies it.
+type PasskeyAssertion struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	PublicKey         []byte                 `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // DER SubjectPublicKeyInfo
+	Signature         []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	AuthenticatorData []byte                 `protobuf:"bytes,3,opt,name=authenticator_data,json=authenticatorData,proto3" json:"authenticator_data,omitempty"`
+	ClientData        []byte                 `protobuf:"bytes,4,opt,name=client_data,json=clientData,proto3" json:"client_data,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *PasskeyAssertion) Reset() {
+	*x = PasskeyAssertion{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PasskeyAssertion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PasskeyAssertion) ProtoMessage() {}
+
+func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PasskeyAssertion.ProtoReflect.Descriptor instead.
+func (*PasskeyAssertion) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+}
+
+func (x *PasskeyAssertion) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *PasskeyAssertion) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+func (x *PasskeyAssertion) GetAuthenticatorData() []byte {
+	if x != nil {
+		return x.AuthenticatorData
+	}
+	return nil
+}
+
+func (x *PasskeyAssertion) GetClientData() []byte {
+	if x != nil {
+		return x.ClientData
+	}
+	return nil
+}
+
+type Passkey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the first 80 bits of the SHA-256 hash of public_key, in hex
+	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`     // chosen by its holder
+	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"` // for which it counts
+	AddedAt       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=added_at,json=addedAt,proto3" json:"added_at,omitempty"`
+	CredentialId  []byte                 `protobuf:"bytes,6,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
+	PublicKey     []byte                 `protobuf:"bytes,7,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // DER SubjectPublicKeyInfo
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Passkey) Reset() {
+	*x = Passkey{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Passkey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Passkey) ProtoMessage() {}
+
+func (x *Passkey) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Passkey.ProtoReflect.Descriptor instead.
+func (*Passkey) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+}
+
+func (x *Passkey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Passkey) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *Passkey) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Passkey) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Passkey) GetAddedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AddedAt
+	}
+	return nil
+}
+
+func (x *Passkey) GetCredentialId() []byte {
+	if x != nil {
+		return x.CredentialId
+	}
+	return nil
+}
+
+func (x *Passkey) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+type ListPasskeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Request       string                 `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"` // the id of an approval request: list only the passkeys with which the caller can decide it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPasskeysRequest) Reset() {
+	*x = ListPasskeysRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPasskeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPasskeysRequest) ProtoMessage() {}
+
+func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPasskeysRequest.ProtoReflect.Descriptor instead.
+func (*ListPasskeysRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+}
+
+func (x *ListPasskeysRequest) GetRequest() string {
+	if x != nil {
+		return x.Request
+	}
+	return ""
+}
+
+type ListPasskeysReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Passkey             `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // such as https://vault.example.com; empty: none is set
+	Groups        []string               `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`   // for which a new passkey of the caller would count; empty: they can add none
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPasskeysReply) Reset() {
+	*x = ListPasskeysReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPasskeysReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPasskeysReply) ProtoMessage() {}
+
+func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPasskeysReply.ProtoReflect.Descriptor instead.
+func (*ListPasskeysReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+}
+
+func (x *ListPasskeysReply) GetItems() []*Passkey {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListPasskeysReply) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ListPasskeysReply) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *ListPasskeysReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type AddPasskeyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Credential    string                 `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"` // what navigator.credentials.create returned for the challenge of GetSelf, as RegistrationResponseJSON
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddPasskeyRequest) Reset() {
+	*x = AddPasskeyRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddPasskeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddPasskeyRequest) ProtoMessage() {}
+
+func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddPasskeyRequest.ProtoReflect.Descriptor instead.
+func (*AddPasskeyRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+}
+
+func (x *AddPasskeyRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AddPasskeyRequest) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+type RevokePasskeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Who           string                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
+	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"` // empty: all of their passkeys
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokePasskeysRequest) Reset() {
+	*x = RevokePasskeysRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokePasskeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokePasskeysRequest) ProtoMessage() {}
+
+func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokePasskeysRequest.ProtoReflect.Descriptor instead.
+func (*RevokePasskeysRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+}
+
+func (x *RevokePasskeysRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RevokePasskeysRequest) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *RevokePasskeysRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RevokePasskeysRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type SetPasskeyAddressRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // https://HOST or https://HOST:PORT, where HOST is a DNS name
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPasskeyAddressRequest) Reset() {
+	*x = SetPasskeyAddressRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPasskeyAddressRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPasskeyAddressRequest) ProtoMessage() {}
+
+func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPasskeyAddressRequest.ProtoReflect.Descriptor instead.
+func (*SetPasskeyAddressRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+}
+
+func (x *SetPasskeyAddressRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *SetPasskeyAddressRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *SetPasskeyAddressRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type DecideRequestRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -14840,13 +15317,14 @@ type DecideRequestRequest struct {
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	SigningKey    []byte                 `protobuf:"bytes,5,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"` // DER SubjectPublicKeyInfo of the caller's certificate, or of a custodian's key
 	Signature     []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`                     // over VerdictMessage of fsm/warrant; the requester needs none
+	Passkey       *PasskeyAssertion      `protobuf:"bytes,7,opt,name=passkey,proto3" json:"passkey,omitempty"`                         // instead of signing_key and signature
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14858,7 +15336,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14871,7 +15349,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -14916,6 +15394,13 @@ func (x *DecideRequestRequest) GetSignature() []byte {
 	return nil
 }
 
+func (x *DecideRequestRequest) GetPasskey() *PasskeyAssertion {
+	if x != nil {
+		return x.Passkey
+	}
+	return nil
+}
+
 type ExecuteRequestRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -14926,7 +15411,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14938,7 +15423,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14951,7 +15436,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -14982,7 +15467,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14994,7 +15479,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15007,7 +15492,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -15053,7 +15538,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15065,7 +15550,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15078,7 +15563,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 type ListLockdownsReply struct {
@@ -15091,7 +15576,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15103,7 +15588,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15116,7 +15601,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -15145,7 +15630,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15157,7 +15642,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15170,7 +15655,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -15230,7 +15715,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15242,7 +15727,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15255,7 +15740,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -15393,7 +15878,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15405,7 +15890,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15418,7 +15903,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -15445,7 +15930,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15457,7 +15942,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15470,7 +15955,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -15548,7 +16033,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15560,7 +16045,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15573,7 +16058,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -15601,7 +16086,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15613,7 +16098,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15626,7 +16111,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -15658,7 +16143,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15670,7 +16155,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15683,7 +16168,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 type GetSelfReply struct {
@@ -15705,7 +16190,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15717,7 +16202,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15730,7 +16215,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -15816,7 +16301,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15828,7 +16313,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15841,7 +16326,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -15883,7 +16368,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15895,7 +16380,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15908,7 +16393,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -15943,7 +16428,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15955,7 +16440,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15968,7 +16453,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -16002,7 +16487,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16014,7 +16499,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16027,7 +16512,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -16056,7 +16541,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16068,7 +16553,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16081,7 +16566,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -16120,7 +16605,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16132,7 +16617,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16145,7 +16630,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 type EnrolFactorReply struct {
@@ -16158,7 +16643,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16170,7 +16655,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16183,7 +16668,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -16210,7 +16695,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16222,7 +16707,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16235,7 +16720,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -16262,7 +16747,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16274,7 +16759,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16287,7 +16772,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -16315,7 +16800,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16327,7 +16812,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16340,7 +16825,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -16378,7 +16863,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16390,7 +16875,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16403,7 +16888,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -16461,7 +16946,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16473,7 +16958,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16486,7 +16971,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -16529,7 +17014,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16541,7 +17026,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16554,7 +17039,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -16595,7 +17080,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16607,7 +17092,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16620,7 +17105,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -16698,7 +17183,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16710,7 +17195,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16723,7 +17208,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -16775,7 +17260,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16787,7 +17272,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16800,7 +17285,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -16905,7 +17390,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16917,7 +17402,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16930,7 +17415,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -16967,7 +17452,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16979,7 +17464,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16992,7 +17477,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -17041,7 +17526,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17053,7 +17538,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17066,7 +17551,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -17109,7 +17594,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17121,7 +17606,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17134,7 +17619,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -17223,7 +17708,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17235,7 +17720,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17248,7 +17733,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -17297,7 +17782,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17309,7 +17794,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17322,7 +17807,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -17384,7 +17869,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17396,7 +17881,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17409,7 +17894,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *Use) GetNode() string {
@@ -17613,7 +18098,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17625,7 +18110,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17638,7 +18123,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 type TreeHeadsReply struct {
@@ -17651,7 +18136,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17663,7 +18148,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17676,7 +18161,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -17707,7 +18192,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17719,7 +18204,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17732,7 +18217,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -17786,7 +18271,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17798,7 +18283,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17811,7 +18296,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -17838,7 +18323,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17850,7 +18335,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17863,7 +18348,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -17934,7 +18419,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17946,7 +18431,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17959,7 +18444,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -18005,7 +18490,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18017,7 +18502,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18030,7 +18515,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -18079,7 +18564,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18091,7 +18576,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18104,7 +18589,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -18139,7 +18624,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18151,7 +18636,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18164,7 +18649,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -18199,7 +18684,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18211,7 +18696,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18224,7 +18709,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -18267,7 +18752,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18279,7 +18764,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18292,7 +18777,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -18362,13 +18847,14 @@ type WalletApprovers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: the custodians
 	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Passkeys      uint32                 `protobuf:"varint,3,opt,name=passkeys,proto3" json:"passkeys,omitempty"` // how many of the approvals may come from passkeys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18380,7 +18866,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18393,7 +18879,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -18406,6 +18892,13 @@ func (x *WalletApprovers) GetGroup() string {
 func (x *WalletApprovers) GetCount() uint32 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *WalletApprovers) GetPasskeys() uint32 {
+	if x != nil {
+		return x.Passkeys
 	}
 	return 0
 }
@@ -18428,7 +18921,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18440,7 +18933,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18453,7 +18946,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -18537,7 +19030,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18549,7 +19042,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18562,7 +19055,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -18598,7 +19091,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18610,7 +19103,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18623,7 +19116,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -18668,7 +19161,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18680,7 +19173,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18693,7 +19186,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -18785,7 +19278,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18797,7 +19290,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18810,7 +19303,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *CallRule) GetContract() string {
@@ -18846,7 +19339,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18858,7 +19351,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18871,7 +19364,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -18919,7 +19412,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18931,7 +19424,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18944,7 +19437,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *Wallet) GetName() string {
@@ -19075,7 +19568,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19087,7 +19580,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19100,7 +19593,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -19175,7 +19668,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19187,7 +19680,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19200,7 +19693,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -19305,7 +19798,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19317,7 +19810,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19330,7 +19823,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -19363,7 +19856,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19375,7 +19868,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19388,7 +19881,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -19409,7 +19902,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19421,7 +19914,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19434,7 +19927,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -19469,7 +19962,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19481,7 +19974,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19494,7 +19987,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -19528,7 +20021,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19540,7 +20033,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19553,7 +20046,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -19585,7 +20078,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19597,7 +20090,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19610,7 +20103,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -19674,7 +20167,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19686,7 +20179,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19699,7 +20192,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -19741,7 +20234,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19753,7 +20246,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19766,7 +20259,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -19810,7 +20303,7 @@ type ChangeAddressListRequest struct {
 
 func (x *ChangeAddressListRequest) Reset() {
 	*x = ChangeAddressListRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19822,7 +20315,7 @@ func (x *ChangeAddressListRequest) String() string {
 func (*ChangeAddressListRequest) ProtoMessage() {}
 
 func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19835,7 +20328,7 @@ func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *ChangeAddressListRequest) GetRequestId() string {
@@ -19920,7 +20413,7 @@ type GetAddressListsRequest struct {
 
 func (x *GetAddressListsRequest) Reset() {
 	*x = GetAddressListsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19932,7 +20425,7 @@ func (x *GetAddressListsRequest) String() string {
 func (*GetAddressListsRequest) ProtoMessage() {}
 
 func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19945,7 +20438,7 @@ func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *GetAddressListsRequest) GetName() string {
@@ -19988,7 +20481,7 @@ type AddressListsReply struct {
 
 func (x *AddressListsReply) Reset() {
 	*x = AddressListsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20000,7 +20493,7 @@ func (x *AddressListsReply) String() string {
 func (*AddressListsReply) ProtoMessage() {}
 
 func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20013,7 +20506,7 @@ func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
 func (*AddressListsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *AddressListsReply) GetLists() []*AddressList {
@@ -20059,7 +20552,7 @@ type AddressList struct {
 
 func (x *AddressList) Reset() {
 	*x = AddressList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20071,7 +20564,7 @@ func (x *AddressList) String() string {
 func (*AddressList) ProtoMessage() {}
 
 func (x *AddressList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20084,7 +20577,7 @@ func (x *AddressList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
 func (*AddressList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *AddressList) GetName() string {
@@ -20148,7 +20641,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20160,7 +20653,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20173,7 +20666,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -20220,7 +20713,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20232,7 +20725,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20245,7 +20738,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -20309,7 +20802,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20321,7 +20814,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20334,7 +20827,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -20370,7 +20863,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20382,7 +20875,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20395,7 +20888,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -20428,7 +20921,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20440,7 +20933,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20453,7 +20946,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -20472,7 +20965,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20484,7 +20977,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20497,7 +20990,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -20526,7 +21019,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20538,7 +21031,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20551,7 +21044,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -20638,7 +21131,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20650,7 +21143,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20663,7 +21156,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -20714,7 +21207,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20726,7 +21219,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20739,7 +21232,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -20791,7 +21284,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20803,7 +21296,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20816,7 +21309,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -20872,7 +21365,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20884,7 +21377,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20897,7 +21390,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -20934,7 +21427,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20946,7 +21439,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20959,7 +21452,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -21023,7 +21516,7 @@ type SignedTransaction struct {
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21035,7 +21528,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21048,7 +21541,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -21190,7 +21683,7 @@ type WalletCoin struct {
 
 func (x *WalletCoin) Reset() {
 	*x = WalletCoin{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21202,7 +21695,7 @@ func (x *WalletCoin) String() string {
 func (*WalletCoin) ProtoMessage() {}
 
 func (x *WalletCoin) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21215,7 +21708,7 @@ func (x *WalletCoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
 func (*WalletCoin) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *WalletCoin) GetOutpoint() string {
@@ -21260,7 +21753,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21272,7 +21765,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21285,7 +21778,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -21349,7 +21842,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21361,7 +21854,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21374,7 +21867,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -21466,7 +21959,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21478,7 +21971,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21491,7 +21984,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *Issuer) GetName() string {
@@ -21591,7 +22084,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21603,7 +22096,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21616,7 +22109,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -21718,7 +22211,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21730,7 +22223,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21743,7 +22236,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *Template) GetName() string {
@@ -21828,7 +22321,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21840,7 +22333,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21853,7 +22346,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *Issued) GetSerial() string {
@@ -21935,7 +22428,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21947,7 +22440,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21960,7 +22453,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -21980,7 +22473,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21992,7 +22485,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22005,7 +22498,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -22032,7 +22525,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22044,7 +22537,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22057,7 +22550,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -22085,7 +22578,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22097,7 +22590,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22110,7 +22603,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -22149,7 +22642,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22161,7 +22654,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22174,7 +22667,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -22228,7 +22721,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22240,7 +22733,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22253,7 +22746,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -22275,7 +22768,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22287,7 +22780,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22300,7 +22793,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -22342,7 +22835,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22354,7 +22847,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22367,7 +22860,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -22402,7 +22895,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22414,7 +22907,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22427,7 +22920,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -22461,7 +22954,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22473,7 +22966,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22486,7 +22979,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -22513,7 +23006,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22525,7 +23018,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22538,7 +23031,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -22575,7 +23068,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22587,7 +23080,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22600,7 +23093,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -22704,7 +23197,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22716,7 +23209,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22729,7 +23222,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -22802,7 +23295,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22814,7 +23307,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22827,7 +23320,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -22885,7 +23378,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22897,7 +23390,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22910,7 +23403,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -22963,7 +23456,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22975,7 +23468,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22988,7 +23481,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -23053,7 +23546,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23065,7 +23558,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23078,7 +23571,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -23126,7 +23619,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23138,7 +23631,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23151,7 +23644,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -23182,7 +23675,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23194,7 +23687,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23207,7 +23700,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -23263,7 +23756,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23275,7 +23768,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23288,7 +23781,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -23329,7 +23822,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23341,7 +23834,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23354,7 +23847,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -23419,7 +23912,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23431,7 +23924,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23444,7 +23937,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -23479,7 +23972,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23491,7 +23984,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23504,7 +23997,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -23543,7 +24036,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23555,7 +24048,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23568,7 +24061,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *Custodian) GetName() string {
@@ -23624,7 +24117,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23636,7 +24129,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23649,7 +24142,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *RosterNode) GetId() string {
@@ -23683,7 +24176,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23695,7 +24188,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23708,7 +24201,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -23744,7 +24237,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23756,7 +24249,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23769,7 +24262,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -23864,7 +24357,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23876,7 +24369,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23889,7 +24382,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -23954,7 +24447,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23966,7 +24459,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23979,7 +24472,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -24029,7 +24522,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24041,7 +24534,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24054,7 +24547,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -24095,7 +24588,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24107,7 +24600,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24120,7 +24613,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -24156,7 +24649,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24168,7 +24661,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24181,7 +24674,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -24250,7 +24743,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24262,7 +24755,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24275,7 +24768,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -24302,7 +24795,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24314,7 +24807,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24327,7 +24820,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -24356,7 +24849,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24368,7 +24861,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24381,7 +24874,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -24424,7 +24917,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24436,7 +24929,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24449,7 +24942,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -24486,7 +24979,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24498,7 +24991,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24511,7 +25004,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -24563,7 +25056,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24575,7 +25068,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24588,7 +25081,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -24645,7 +25138,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24657,7 +25150,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24670,7 +25163,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -24713,7 +25206,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24725,7 +25218,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24738,7 +25231,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -24781,7 +25274,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24793,7 +25286,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24806,7 +25299,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -24847,7 +25340,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24859,7 +25352,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24872,7 +25365,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -24901,7 +25394,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24913,7 +25406,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24926,7 +25419,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -24968,7 +25461,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24980,7 +25473,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24993,7 +25486,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -25031,7 +25524,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25043,7 +25536,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25056,7 +25549,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -25112,7 +25605,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25124,7 +25617,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25137,7 +25630,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -25173,7 +25666,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25185,7 +25678,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25198,7 +25691,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -25241,7 +25734,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25253,7 +25746,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25266,7 +25759,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -25310,7 +25803,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25322,7 +25815,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25335,7 +25828,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -25385,7 +25878,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25397,7 +25890,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25410,7 +25903,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -25454,7 +25947,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25466,7 +25959,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25479,7 +25972,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -25527,7 +26020,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25539,7 +26032,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25552,7 +26045,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -25578,7 +26071,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25590,7 +26083,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25603,7 +26096,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -25623,7 +26116,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25635,7 +26128,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25648,7 +26141,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -25675,7 +26168,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25687,7 +26180,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25700,7 +26193,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -25744,7 +26237,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25756,7 +26249,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25769,7 +26262,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *Ceremony) GetId() string {
@@ -25918,7 +26411,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25930,7 +26423,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25943,7 +26436,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -25993,7 +26486,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26005,7 +26498,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26018,7 +26511,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -26063,7 +26556,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26075,7 +26568,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26088,7 +26581,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -26143,7 +26636,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26155,7 +26648,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26168,7 +26661,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -26198,7 +26691,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26210,7 +26703,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26223,7 +26716,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -26273,7 +26766,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26285,7 +26778,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26298,7 +26791,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -26331,7 +26824,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26343,7 +26836,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26356,7 +26849,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -26376,7 +26869,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26388,7 +26881,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26401,7 +26894,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -26427,7 +26920,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26439,7 +26932,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26452,7 +26945,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -26474,7 +26967,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26486,7 +26979,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26499,7 +26992,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -26538,7 +27031,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26550,7 +27043,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26563,7 +27056,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 type GetRostersReply struct {
@@ -26580,7 +27073,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26592,7 +27085,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26605,7 +27098,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -26652,7 +27145,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26664,7 +27157,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26677,7 +27170,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -26698,7 +27191,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26710,7 +27203,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26723,7 +27216,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -26759,7 +27252,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26771,7 +27264,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26784,7 +27277,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *SealMode) GetNode() string {
@@ -26823,7 +27316,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26835,7 +27328,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26848,7 +27341,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *NodeView) GetNode() string {
@@ -26903,7 +27396,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26915,7 +27408,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26928,7 +27421,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -26959,7 +27452,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26971,7 +27464,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26984,7 +27477,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -27523,11 +28016,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"operations\x18\x01 \x01(\x04R\n" +
 	"operations\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x121\n" +
-	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\"X\n" +
+	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\"t\n" +
 	"\bApproval\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x16\n" +
 	"\x06quorum\x18\x02 \x01(\rR\x06quorum\x12\x16\n" +
-	"\x06groups\x18\x03 \x03(\tR\x06groups\"c\n" +
+	"\x06groups\x18\x03 \x03(\tR\x06groups\x12\x1a\n" +
+	"\bpasskeys\x18\x04 \x01(\rR\bpasskeys\"c\n" +
 	"\x12CreateClassRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12.\n" +
@@ -28385,13 +28879,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x14ListApprovalsRequest\"a\n" +
 	"\x12ListApprovalsReply\x125\n" +
 	"\x05items\x18\x01 \x03(\v2\x1f.conclave.vault.v1.ApprovalRuleR\x05items\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x90\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xac\x01\n" +
 	"\fApprovalRule\x12\x14\n" +
 	"\x05class\x18\x01 \x01(\tR\x05class\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x16\n" +
 	"\x06quorum\x18\x03 \x01(\rR\x06quorum\x12\x16\n" +
 	"\x06groups\x18\x04 \x03(\tR\x06groups\x12\x1c\n" +
-	"\tapprovers\x18\x05 \x01(\rR\tapprovers\"c\n" +
+	"\tapprovers\x18\x05 \x01(\rR\tapprovers\x12\x1a\n" +
+	"\bpasskeys\x18\x06 \x01(\rR\bpasskeys\"c\n" +
 	"\x13ListRequestsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -28430,13 +28925,53 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06Quorum\x12\x14\n" +
 	"\x05needs\x18\x01 \x01(\tR\x05needs\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\tR\x04have\x12\x10\n" +
-	"\x03can\x18\x03 \x03(\tR\x03can\"\x84\x01\n" +
+	"\x03can\x18\x03 \x03(\tR\x03can\"\xc3\x01\n" +
 	"\aConsent\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1f\n" +
 	"\vsigning_key\x18\x03 \x01(\fR\n" +
 	"signingKey\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature\"\xb6\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\x12=\n" +
+	"\apasskey\x18\x05 \x01(\v2#.conclave.vault.v1.PasskeyAssertionR\apasskey\"\x9f\x01\n" +
+	"\x10PasskeyAssertion\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\fR\tpublicKey\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\x12-\n" +
+	"\x12authenticator_data\x18\x03 \x01(\fR\x11authenticatorData\x12\x1f\n" +
+	"\vclient_data\x18\x04 \x01(\fR\n" +
+	"clientData\"\xd2\x01\n" +
+	"\aPasskey\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
+	"\x03who\x18\x02 \x01(\tR\x03who\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\x125\n" +
+	"\badded_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aaddedAt\x12#\n" +
+	"\rcredential_id\x18\x06 \x01(\fR\fcredentialId\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\a \x01(\fR\tpublicKey\"/\n" +
+	"\x13ListPasskeysRequest\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\tR\arequest\"\x8d\x01\n" +
+	"\x11ListPasskeysReply\x120\n" +
+	"\x05items\x18\x01 \x03(\v2\x1a.conclave.vault.v1.PasskeyR\x05items\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
+	"\x06groups\x18\x03 \x03(\tR\x06groups\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"G\n" +
+	"\x11AddPasskeyRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x02 \x01(\tR\n" +
+	"credential\"p\n" +
+	"\x15RevokePasskeysRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03who\x18\x02 \x01(\tR\x03who\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"k\n" +
+	"\x18SetPasskeyAddressRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf5\x01\n" +
 	"\x14DecideRequestRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
@@ -28445,7 +28980,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vsigning_key\x18\x05 \x01(\fR\n" +
 	"signingKey\x12\x1c\n" +
-	"\tsignature\x18\x06 \x01(\fR\tsignature\"F\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\x12=\n" +
+	"\apasskey\x18\a \x01(\v2#.conclave.vault.v1.PasskeyAssertionR\apasskey\"F\n" +
 	"\x15ExecuteRequestRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
@@ -28744,10 +29280,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"deny_lists\x18\a \x03(\tR\tdenyLists\x12.\n" +
 	"\x13stop_after_refusals\x18\b \x01(\rR\x11stopAfterRefusals\x12)\n" +
-	"\x10change_addresses\x18\t \x01(\rR\x0fchangeAddresses\"=\n" +
+	"\x10change_addresses\x18\t \x01(\rR\x0fchangeAddresses\"Y\n" +
 	"\x0fWalletApprovers\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\xa7\x03\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1a\n" +
+	"\bpasskeys\x18\x03 \x01(\rR\bpasskeys\"\xa7\x03\n" +
 	"\n" +
 	"ChainRules\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x16\n" +
@@ -29634,7 +30171,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"ReplayUses\x12$.conclave.vault.v1.ReplayUsesRequest\x1a\".conclave.vault.v1.ReplayUsesReply\"\x1e\x82\xd3\xe4\x93\x02\x18:\x01*\"\x13/api/v1/uses:replay\x12\x86\x01\n" +
 	"\x0fAnalyseIncident\x12).conclave.vault.v1.AnalyseIncidentRequest\x1a'.conclave.vault.v1.AnalyseIncidentReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/access:incident\x12\x8a\x01\n" +
-	"\x10AnalyseDismissal\x12*.conclave.vault.v1.AnalyseDismissalRequest\x1a(.conclave.vault.v1.AnalyseDismissalReply\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/access:dismissal2\xdf\b\n" +
+	"\x10AnalyseDismissal\x12*.conclave.vault.v1.AnalyseDismissalRequest\x1a(.conclave.vault.v1.AnalyseDismissalReply\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/access:dismissal2\xd0\f\n" +
 	"\tApprovals\x12y\n" +
 	"\x0fRequireApproval\x12).conclave.vault.v1.RequireApprovalRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/approvals\x12z\n" +
 	"\rListApprovals\x12'.conclave.vault.v1.ListApprovalsRequest\x1a%.conclave.vault.v1.ListApprovalsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/approvals\x12v\n" +
@@ -29642,7 +30179,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"GetRequest\x12$.conclave.vault.v1.GetRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/requests/{id}\x12\x82\x01\n" +
 	"\rDecideRequest\x12'.conclave.vault.v1.DecideRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/requests/{id}:decide\x12\x85\x01\n" +
-	"\x0eExecuteRequest\x12(.conclave.vault.v1.ExecuteRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/requests/{id}:execute\x12p\n" +
+	"\x0eExecuteRequest\x12(.conclave.vault.v1.ExecuteRequestRequest\x1a\x1f.conclave.vault.v1.RequestReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/requests/{id}:execute\x12v\n" +
+	"\fListPasskeys\x12&.conclave.vault.v1.ListPasskeysRequest\x1a$.conclave.vault.v1.ListPasskeysReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/passkeys\x12n\n" +
+	"\n" +
+	"AddPasskey\x12$.conclave.vault.v1.AddPasskeyRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1b\x82\xd3\xe4\x93\x02\x15:\x01*\"\x10/api/v1/passkeys\x12}\n" +
+	"\x0eRevokePasskeys\x12(.conclave.vault.v1.RevokePasskeysRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\"\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/api/v1/passkeys:revoke\x12\x87\x01\n" +
+	"\x11SetPasskeyAddress\x12+.conclave.vault.v1.SetPasskeyAddressRequest\x1a\x1d.conclave.vault.v1.OrderReply\"&\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/api/v1/passkeys:setAddress\x12p\n" +
 	"\rStartLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/api/v1/lockdowns\x12t\n" +
 	"\fLiftLockdown\x12\".conclave.vault.v1.LockdownRequest\x1a\x1d.conclave.vault.v1.OrderReply\"!\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/api/v1/lockdowns:lift\x12z\n" +
 	"\rListLockdowns\x12'.conclave.vault.v1.ListLockdownsRequest\x1a%.conclave.vault.v1.ListLockdownsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/lockdowns2\xb1\b\n" +
@@ -29739,7 +30281,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 349)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 356)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -29922,272 +30464,279 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*ChangeRequest)(nil),               // 178: conclave.vault.v1.ChangeRequest
 	(*Quorum)(nil),                      // 179: conclave.vault.v1.Quorum
 	(*Consent)(nil),                     // 180: conclave.vault.v1.Consent
-	(*DecideRequestRequest)(nil),        // 181: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 182: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 183: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 184: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 185: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 186: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 187: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 188: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 189: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 190: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 191: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 192: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 193: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 194: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 195: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 196: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 197: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 198: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 199: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 200: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 201: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 202: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 203: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 204: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 205: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 206: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 207: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 208: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 209: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 210: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 211: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 212: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 213: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 214: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 215: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 216: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 217: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 218: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 219: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 220: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 221: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 222: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 223: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 224: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 225: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 226: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 227: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 228: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 229: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 230: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 231: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 232: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 233: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 234: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 235: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 236: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 237: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 238: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 239: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 240: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 241: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 242: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 243: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 244: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 245: conclave.vault.v1.ReleaseWalletRequest
-	(*ChangeAddressListRequest)(nil),    // 246: conclave.vault.v1.ChangeAddressListRequest
-	(*GetAddressListsRequest)(nil),      // 247: conclave.vault.v1.GetAddressListsRequest
-	(*AddressListsReply)(nil),           // 248: conclave.vault.v1.AddressListsReply
-	(*AddressList)(nil),                 // 249: conclave.vault.v1.AddressList
-	(*SetWalletRescueRequest)(nil),      // 250: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 251: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 252: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 253: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 254: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 255: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 256: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 257: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 258: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 259: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 260: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 261: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 262: conclave.vault.v1.SignedTransaction
-	(*WalletCoin)(nil),                  // 263: conclave.vault.v1.WalletCoin
-	(*WalletPayment)(nil),               // 264: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 265: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 266: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 267: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 268: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 269: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 270: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 271: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 272: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 273: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 274: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 275: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 276: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 277: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 278: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 279: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 280: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 281: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 282: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 283: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 284: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 285: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 286: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 287: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 288: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 289: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 290: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 291: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 292: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 293: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 294: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 295: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 296: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 297: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 298: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 299: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 300: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 301: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 302: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 303: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 304: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 305: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 306: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 307: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 308: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 309: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 310: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 311: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 312: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 313: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 314: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 315: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 316: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 317: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 318: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 319: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 320: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 321: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 322: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 323: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 324: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 325: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 326: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 327: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 328: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 329: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 330: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 331: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 332: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 333: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 334: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 335: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 336: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 337: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 338: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 339: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 340: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 341: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 342: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 343: conclave.vault.v1.Master
-	nil,                                 // 344: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 345: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 346: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 347: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 348: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 349: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 350: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 351: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 352: google.protobuf.Duration
+	(*PasskeyAssertion)(nil),            // 181: conclave.vault.v1.PasskeyAssertion
+	(*Passkey)(nil),                     // 182: conclave.vault.v1.Passkey
+	(*ListPasskeysRequest)(nil),         // 183: conclave.vault.v1.ListPasskeysRequest
+	(*ListPasskeysReply)(nil),           // 184: conclave.vault.v1.ListPasskeysReply
+	(*AddPasskeyRequest)(nil),           // 185: conclave.vault.v1.AddPasskeyRequest
+	(*RevokePasskeysRequest)(nil),       // 186: conclave.vault.v1.RevokePasskeysRequest
+	(*SetPasskeyAddressRequest)(nil),    // 187: conclave.vault.v1.SetPasskeyAddressRequest
+	(*DecideRequestRequest)(nil),        // 188: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 189: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 190: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 191: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 192: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 193: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 194: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 195: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 196: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 197: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 198: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 199: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 200: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 201: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 202: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 203: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 204: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 205: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 206: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 207: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 208: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 209: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 210: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 211: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 212: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 213: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 214: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 215: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 216: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 217: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 218: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 219: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 220: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 221: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 222: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 223: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 224: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 225: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 226: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 227: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 228: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 229: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 230: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 231: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 232: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 233: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 234: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 235: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 236: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 237: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 238: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 239: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 240: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 241: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 242: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 243: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 244: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 245: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 246: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 247: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 248: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 249: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 250: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 251: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 252: conclave.vault.v1.ReleaseWalletRequest
+	(*ChangeAddressListRequest)(nil),    // 253: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 254: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 255: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 256: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 257: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 258: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 259: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 260: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 261: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 262: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 263: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 264: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 265: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 266: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 267: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 268: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 269: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 270: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 271: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 272: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 273: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 274: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 275: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 276: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 277: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 278: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 279: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 280: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 281: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 282: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 283: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 284: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 285: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 286: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 287: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 288: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 289: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 290: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 291: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 292: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 293: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 294: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 295: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 296: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 297: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 298: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 299: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 300: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 301: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 302: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 303: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 304: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 305: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 306: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 307: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 308: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 309: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 310: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 311: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 312: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 313: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 314: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 315: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 316: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 317: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 318: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 319: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 320: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 321: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 322: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 323: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 324: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 325: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 326: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 327: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 328: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 329: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 330: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 331: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 332: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 333: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 334: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 335: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 336: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 337: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 338: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 339: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 340: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 341: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 342: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 343: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 344: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 345: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 346: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 347: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 348: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 349: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 350: conclave.vault.v1.Master
+	nil,                                 // 351: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 352: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 353: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 354: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 355: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 356: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 357: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 358: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 359: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	351, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	358, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	33,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	352, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	351, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	359, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	358, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	352, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	359, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	40,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	351, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	351, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	351, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	351, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	358, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	358, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	358, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
 	14,  // 16: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	15,  // 17: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	351, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	358, // 18: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 19: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	40,  // 20: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	14,  // 21: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	351, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	351, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	358, // 22: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	358, // 23: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	15,  // 24: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	15,  // 25: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	351, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	352, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	352, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	358, // 26: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 27: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	359, // 28: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	359, // 29: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	25,  // 30: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
 	25,  // 31: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
 	25,  // 32: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
 	2,   // 33: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	33,  // 34: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	33,  // 35: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	351, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	352, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	358, // 36: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 37: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	359, // 38: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 39: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	351, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	352, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	358, // 40: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	359, // 41: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	52,  // 42: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	40,  // 43: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	344, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	351, // 44: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	40,  // 45: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	39,  // 46: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 47: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	351, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	358, // 48: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	41,  // 49: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	63,  // 50: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	33,  // 51: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	43,  // 52: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	351, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	352, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	351, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	358, // 53: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	359, // 54: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	358, // 55: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	16,  // 56: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	351, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	351, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	351, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	351, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	351, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	351, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	351, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	351, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	351, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	358, // 57: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	358, // 58: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	358, // 59: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	358, // 60: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	358, // 61: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	358, // 62: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	358, // 63: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	358, // 64: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	358, // 65: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	48,  // 66: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	351, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	351, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	351, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	351, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	352, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	358, // 67: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	358, // 68: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	358, // 69: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	358, // 70: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	359, // 71: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	42,  // 72: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	44,  // 73: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	351, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	351, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	358, // 74: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	358, // 75: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	42,  // 76: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	351, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	351, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	358, // 77: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	358, // 78: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	49,  // 79: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	351, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	352, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	352, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	352, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	358, // 80: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	359, // 81: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	359, // 82: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	359, // 83: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	51,  // 84: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	352, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	359, // 85: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	52,  // 86: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	352, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	351, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	352, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	352, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	352, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	359, // 87: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	358, // 88: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	359, // 89: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	359, // 90: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	359, // 91: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	50,  // 92: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	50,  // 93: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	50,  // 94: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -30196,7 +30745,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	62,  // 97: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	62,  // 98: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	64,  // 99: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	351, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	358, // 100: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	69,  // 101: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	70,  // 102: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	72,  // 103: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -30222,554 +30771,566 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	92,  // 123: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	94,  // 124: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	96,  // 125: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	345, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	346, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	352, // 126: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	353, // 127: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	79,  // 128: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	347, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	354, // 129: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	79,  // 130: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	348, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	355, // 131: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	79,  // 132: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	349, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	356, // 133: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	79,  // 134: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	102, // 135: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	351, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	351, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	301, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	305, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	358, // 136: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	358, // 137: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	308, // 138: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	312, // 139: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	64,  // 140: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	99,  // 141: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	352, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	352, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	352, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	351, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	359, // 142: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	359, // 143: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	359, // 144: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	358, // 145: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	100, // 146: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	351, // 147: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	358, // 147: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
 	104, // 148: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	352, // 149: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	351, // 150: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	359, // 149: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	358, // 150: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
 	103, // 151: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	352, // 152: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	351, // 153: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	352, // 154: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	351, // 155: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	351, // 156: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	359, // 152: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	358, // 153: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	359, // 154: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	358, // 155: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	358, // 156: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	111, // 157: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	351, // 158: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	358, // 158: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	113, // 159: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	112, // 160: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	352, // 161: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	351, // 162: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	352, // 163: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	359, // 161: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	358, // 162: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	359, // 163: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	131, // 164: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	351, // 165: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	358, // 165: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	131, // 166: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	352, // 167: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	352, // 168: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	359, // 167: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	359, // 168: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	130, // 169: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	130, // 170: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	351, // 171: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	351, // 172: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	351, // 173: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	352, // 174: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	351, // 175: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	351, // 176: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	351, // 177: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	352, // 178: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	358, // 171: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	358, // 172: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	358, // 173: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	359, // 174: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	358, // 175: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	358, // 176: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	358, // 177: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	359, // 178: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	133, // 179: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	187, // 180: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	351, // 181: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	194, // 180: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	358, // 181: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	132, // 182: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	132, // 183: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 184: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 185: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	352, // 186: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	351, // 187: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	351, // 188: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	351, // 189: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	359, // 186: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	358, // 187: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	358, // 188: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	358, // 189: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	144, // 190: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	144, // 191: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	351, // 192: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	358, // 192: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	144, // 193: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	148, // 194: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	352, // 195: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	359, // 195: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	155, // 196: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	351, // 197: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	350, // 198: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	358, // 197: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	357, // 198: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	160, // 199: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	351, // 200: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	358, // 200: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	145, // 201: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	58,  // 202: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	32,  // 203: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	169, // 204: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	52,  // 205: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	215, // 206: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	351, // 207: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	222, // 206: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	358, // 207: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	165, // 208: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	169, // 209: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	215, // 210: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	222, // 210: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	160, // 211: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	168, // 212: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	351, // 213: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	358, // 213: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	52,  // 214: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	173, // 215: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	178, // 216: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	178, // 217: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	351, // 218: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	358, // 218: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	179, // 219: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	180, // 220: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	351, // 221: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	351, // 222: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	186, // 223: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	351, // 224: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 225: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	351, // 226: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	130, // 227: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	194, // 228: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	351, // 229: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	351, // 230: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	130, // 231: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	351, // 232: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	209, // 233: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	206, // 234: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	351, // 235: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	351, // 236: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	209, // 237: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	206, // 238: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	351, // 239: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	212, // 240: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	351, // 241: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	351, // 242: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	216, // 243: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	215, // 244: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	351, // 245: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	351, // 246: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	219, // 247: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	206, // 248: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	206, // 249: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	221, // 250: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	226, // 251: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	221, // 252: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	226, // 253: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	352, // 254: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	228, // 255: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	229, // 256: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	230, // 257: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	231, // 258: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	232, // 259: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	233, // 260: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	234, // 261: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	227, // 262: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	236, // 263: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	251, // 264: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	227, // 265: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 266: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	235, // 267: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	235, // 268: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	227, // 269: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	249, // 270: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	251, // 271: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	352, // 272: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	252, // 273: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	253, // 274: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	351, // 275: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	257, // 276: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	257, // 277: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	236, // 278: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	262, // 279: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	265, // 280: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	206, // 281: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	351, // 282: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	264, // 283: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	263, // 284: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	263, // 285: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	351, // 286: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	267, // 287: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	268, // 288: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	351, // 289: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	351, // 290: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 291: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	352, // 292: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	352, // 293: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	351, // 294: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	351, // 295: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	351, // 296: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	266, // 297: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	266, // 298: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	281, // 299: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	268, // 300: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 301: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 302: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	352, // 303: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	352, // 304: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	352, // 305: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	352, // 306: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	351, // 307: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	269, // 308: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	352, // 309: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	269, // 310: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	293, // 311: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	294, // 312: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	295, // 313: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	352, // 314: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	293, // 315: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	352, // 316: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	301, // 317: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	351, // 318: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	351, // 319: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	293, // 320: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	352, // 321: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	311, // 322: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	314, // 323: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	325, // 324: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	296, // 325: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	352, // 326: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	131, // 327: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	295, // 328: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	325, // 329: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	325, // 330: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	351, // 331: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	351, // 332: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	351, // 333: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	296, // 334: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	326, // 335: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	327, // 336: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	328, // 337: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	330, // 338: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	320, // 339: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	351, // 340: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	329, // 341: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	351, // 342: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	331, // 343: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	331, // 344: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	296, // 345: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	343, // 346: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	294, // 347: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	341, // 348: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	340, // 349: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	342, // 350: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	294, // 351: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	301, // 352: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	305, // 353: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	351, // 354: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 355: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 356: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	36,  // 357: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 358: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 359: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 360: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	34,  // 361: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	34,  // 362: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	65,  // 363: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	45,  // 364: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	46,  // 365: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	31,  // 366: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	32,  // 367: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 368: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 369: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 370: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	26,  // 371: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	28,  // 372: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	30,  // 373: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	53,  // 374: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	54,  // 375: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	56,  // 376: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	58,  // 377: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	59,  // 378: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	60,  // 379: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	72,  // 380: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	74,  // 381: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	76,  // 382: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	78,  // 383: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	80,  // 384: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	82,  // 385: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	86,  // 386: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	84,  // 387: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	91,  // 388: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	88,  // 389: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	89,  // 390: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	93,  // 391: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	95,  // 392: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	67,  // 393: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	67,  // 394: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 395: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 396: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 397: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 398: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	23,  // 399: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	24,  // 400: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	24,  // 401: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	97,  // 402: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	101, // 403: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	109, // 404: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	114, // 405: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	116, // 406: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	121, // 407: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	122, // 408: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	124, // 409: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	125, // 410: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	126, // 411: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	128, // 412: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	134, // 413: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	135, // 414: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	136, // 415: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	137, // 416: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	118, // 417: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	119, // 418: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	143, // 419: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	139, // 420: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	105, // 421: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	141, // 422: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	107, // 423: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	145, // 424: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	146, // 425: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	146, // 426: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	150, // 427: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	151, // 428: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	152, // 429: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	153, // 430: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	156, // 431: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	158, // 432: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	161, // 433: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	163, // 434: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	166, // 435: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	170, // 436: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	171, // 437: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	174, // 438: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	176, // 439: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	181, // 440: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	182, // 441: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	183, // 442: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	183, // 443: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	184, // 444: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	188, // 445: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	196, // 446: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	190, // 447: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	197, // 448: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	192, // 449: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	199, // 450: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	195, // 451: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	201, // 452: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	203, // 453: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	270, // 454: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	272, // 455: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	276, // 456: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	274, // 457: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	277, // 458: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	278, // 459: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	279, // 460: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	281, // 461: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	282, // 462: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	283, // 463: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	284, // 464: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	287, // 465: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	288, // 466: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	290, // 467: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	291, // 468: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	237, // 469: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	239, // 470: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	240, // 471: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	242, // 472: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	244, // 473: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	246, // 474: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	247, // 475: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	245, // 476: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	250, // 477: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	254, // 478: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	256, // 479: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	256, // 480: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	260, // 481: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	207, // 482: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	210, // 483: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	217, // 484: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	220, // 485: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	222, // 486: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	224, // 487: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	204, // 488: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	213, // 489: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	332, // 490: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	334, // 491: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	306, // 492: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	307, // 493: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	308, // 494: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	309, // 495: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	310, // 496: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	312, // 497: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	315, // 498: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	316, // 499: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	317, // 500: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	318, // 501: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	319, // 502: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	297, // 503: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	298, // 504: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	299, // 505: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	304, // 506: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	321, // 507: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	322, // 508: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	302, // 509: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	336, // 510: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	338, // 511: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	38,  // 512: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 513: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	37,  // 514: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 515: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	208, // 516: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	38,  // 517: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 518: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	35,  // 519: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	66,  // 520: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	38,  // 521: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	47,  // 522: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	38,  // 523: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	38,  // 524: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 525: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	38,  // 526: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 527: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	27,  // 528: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	29,  // 529: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	47,  // 530: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	55,  // 531: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 532: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	57,  // 533: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	55,  // 534: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	47,  // 535: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	61,  // 536: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	73,  // 537: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	75,  // 538: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	77,  // 539: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	75,  // 540: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	81,  // 541: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	83,  // 542: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	87,  // 543: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	85,  // 544: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	92,  // 545: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	90,  // 546: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	90,  // 547: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	94,  // 548: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	96,  // 549: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	68,  // 550: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	68,  // 551: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 552: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 553: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 554: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 555: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 556: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 557: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 558: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	98,  // 559: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	47,  // 560: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	110, // 561: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	115, // 562: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	117, // 563: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	47,  // 564: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	123, // 565: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	127, // 566: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	127, // 567: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	127, // 568: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	129, // 569: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	47,  // 570: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 571: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	47,  // 572: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	138, // 573: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	120, // 574: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	120, // 575: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	47,  // 576: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	140, // 577: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	106, // 578: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	142, // 579: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	108, // 580: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	147, // 581: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	147, // 582: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	149, // 583: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	47,  // 584: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 585: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	47,  // 586: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	154, // 587: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	157, // 588: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	159, // 589: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	162, // 590: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	164, // 591: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	167, // 592: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	47,  // 593: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	172, // 594: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	175, // 595: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	177, // 596: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	177, // 597: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	177, // 598: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	47,  // 599: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	47,  // 600: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	185, // 601: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	189, // 602: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	198, // 603: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	191, // 604: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	198, // 605: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	193, // 606: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	200, // 607: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	47,  // 608: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	202, // 609: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	47,  // 610: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	271, // 611: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	273, // 612: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	271, // 613: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	275, // 614: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	271, // 615: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	271, // 616: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	280, // 617: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	286, // 618: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	286, // 619: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	286, // 620: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	285, // 621: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	286, // 622: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	289, // 623: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	286, // 624: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	292, // 625: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	238, // 626: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	238, // 627: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	241, // 628: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	243, // 629: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	238, // 630: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	248, // 631: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	248, // 632: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	238, // 633: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	238, // 634: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	255, // 635: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	258, // 636: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	259, // 637: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	261, // 638: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	208, // 639: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	211, // 640: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	218, // 641: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	221, // 642: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	223, // 643: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	225, // 644: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	205, // 645: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	214, // 646: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	333, // 647: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	335, // 648: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	324, // 649: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 650: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 651: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 652: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 653: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	313, // 654: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	324, // 655: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 656: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 657: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 658: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 659: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 660: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 661: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	300, // 662: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	337, // 663: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	324, // 664: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	323, // 665: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	303, // 666: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	337, // 667: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	339, // 668: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	512, // [512:669] is the sub-list for method output_type
-	355, // [355:512] is the sub-list for method input_type
-	355, // [355:355] is the sub-list for extension type_name
-	355, // [355:355] is the sub-list for extension extendee
-	0,   // [0:355] is the sub-list for field type_name
+	358, // 221: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	358, // 222: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	181, // 223: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	358, // 224: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	182, // 225: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	181, // 226: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	193, // 227: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	358, // 228: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 229: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	358, // 230: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	130, // 231: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	201, // 232: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	358, // 233: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	358, // 234: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	130, // 235: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	358, // 236: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	216, // 237: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	213, // 238: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	358, // 239: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	358, // 240: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	216, // 241: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	213, // 242: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	358, // 243: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	219, // 244: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	358, // 245: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	358, // 246: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	223, // 247: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	222, // 248: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	358, // 249: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	358, // 250: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	226, // 251: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	213, // 252: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	213, // 253: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	228, // 254: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	233, // 255: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	228, // 256: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	233, // 257: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	359, // 258: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	235, // 259: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	236, // 260: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	237, // 261: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	238, // 262: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	239, // 263: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	240, // 264: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	241, // 265: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	234, // 266: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	243, // 267: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	258, // 268: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	234, // 269: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 270: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	242, // 271: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	242, // 272: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	234, // 273: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	256, // 274: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	258, // 275: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	359, // 276: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	259, // 277: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	260, // 278: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	358, // 279: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	264, // 280: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	264, // 281: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	243, // 282: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	269, // 283: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	272, // 284: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	213, // 285: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	358, // 286: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	271, // 287: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	270, // 288: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	270, // 289: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	358, // 290: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	274, // 291: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	275, // 292: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	358, // 293: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	358, // 294: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 295: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	359, // 296: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	359, // 297: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	358, // 298: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	358, // 299: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	358, // 300: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	273, // 301: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	273, // 302: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	288, // 303: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	275, // 304: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 305: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 306: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	359, // 307: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	359, // 308: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	359, // 309: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	359, // 310: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	358, // 311: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	276, // 312: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	359, // 313: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	276, // 314: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	300, // 315: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	301, // 316: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	302, // 317: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	359, // 318: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	300, // 319: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	359, // 320: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	308, // 321: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	358, // 322: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	358, // 323: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	300, // 324: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	359, // 325: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	318, // 326: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	321, // 327: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	332, // 328: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	303, // 329: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	359, // 330: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	131, // 331: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	302, // 332: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	332, // 333: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	332, // 334: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	358, // 335: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	358, // 336: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	358, // 337: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	303, // 338: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	333, // 339: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	334, // 340: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	335, // 341: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	337, // 342: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	327, // 343: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	358, // 344: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	336, // 345: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	358, // 346: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	338, // 347: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	338, // 348: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	303, // 349: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	350, // 350: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	301, // 351: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	348, // 352: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	347, // 353: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	349, // 354: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	301, // 355: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	308, // 356: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	312, // 357: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	358, // 358: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 359: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 360: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	36,  // 361: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 362: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 363: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 364: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	34,  // 365: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	34,  // 366: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	65,  // 367: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	45,  // 368: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	46,  // 369: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	31,  // 370: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	32,  // 371: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 372: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 373: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 374: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	26,  // 375: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	28,  // 376: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	30,  // 377: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	53,  // 378: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	54,  // 379: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	56,  // 380: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	58,  // 381: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	59,  // 382: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	60,  // 383: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	72,  // 384: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	74,  // 385: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	76,  // 386: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	78,  // 387: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	80,  // 388: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	82,  // 389: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	86,  // 390: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	84,  // 391: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	91,  // 392: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	88,  // 393: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	89,  // 394: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	93,  // 395: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	95,  // 396: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	67,  // 397: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	67,  // 398: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 399: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 400: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 401: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 402: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	23,  // 403: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	24,  // 404: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	24,  // 405: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	97,  // 406: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	101, // 407: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	109, // 408: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	114, // 409: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	116, // 410: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	121, // 411: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	122, // 412: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	124, // 413: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	125, // 414: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	126, // 415: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	128, // 416: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	134, // 417: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	135, // 418: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	136, // 419: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	137, // 420: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	118, // 421: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	119, // 422: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	143, // 423: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	139, // 424: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	105, // 425: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	141, // 426: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	107, // 427: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	145, // 428: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	146, // 429: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	146, // 430: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	150, // 431: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	151, // 432: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	152, // 433: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	153, // 434: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	156, // 435: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	158, // 436: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	161, // 437: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	163, // 438: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	166, // 439: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	170, // 440: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	171, // 441: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	174, // 442: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	176, // 443: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	188, // 444: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	189, // 445: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	183, // 446: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	185, // 447: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	186, // 448: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	187, // 449: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	190, // 450: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	190, // 451: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	191, // 452: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	195, // 453: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	203, // 454: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	197, // 455: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	204, // 456: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	199, // 457: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	206, // 458: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	202, // 459: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	208, // 460: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	210, // 461: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	277, // 462: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	279, // 463: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	283, // 464: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	281, // 465: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	284, // 466: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	285, // 467: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	286, // 468: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	288, // 469: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	289, // 470: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	290, // 471: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	291, // 472: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	294, // 473: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	295, // 474: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	297, // 475: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	298, // 476: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	244, // 477: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	246, // 478: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	247, // 479: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	249, // 480: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	251, // 481: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	253, // 482: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	254, // 483: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	252, // 484: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	257, // 485: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	261, // 486: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	263, // 487: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	263, // 488: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	267, // 489: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	214, // 490: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	217, // 491: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	224, // 492: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	227, // 493: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	229, // 494: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	231, // 495: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	211, // 496: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	220, // 497: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	339, // 498: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	341, // 499: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	313, // 500: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	314, // 501: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	315, // 502: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	316, // 503: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	317, // 504: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	319, // 505: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	322, // 506: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	323, // 507: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	324, // 508: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	325, // 509: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	326, // 510: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	304, // 511: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	305, // 512: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	306, // 513: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	311, // 514: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	328, // 515: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	329, // 516: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	309, // 517: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	343, // 518: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	345, // 519: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	38,  // 520: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 521: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	37,  // 522: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 523: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	215, // 524: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	38,  // 525: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 526: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	35,  // 527: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	66,  // 528: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	38,  // 529: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	47,  // 530: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	38,  // 531: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	38,  // 532: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 533: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	38,  // 534: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 535: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	27,  // 536: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	29,  // 537: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	47,  // 538: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	55,  // 539: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 540: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	57,  // 541: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	55,  // 542: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	47,  // 543: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	61,  // 544: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	73,  // 545: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	75,  // 546: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	77,  // 547: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	75,  // 548: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	81,  // 549: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	83,  // 550: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	87,  // 551: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	85,  // 552: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	92,  // 553: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	90,  // 554: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	90,  // 555: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	94,  // 556: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	96,  // 557: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	68,  // 558: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	68,  // 559: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 560: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 561: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 562: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 563: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 564: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 565: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 566: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	98,  // 567: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	47,  // 568: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	110, // 569: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	115, // 570: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	117, // 571: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	47,  // 572: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	123, // 573: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	127, // 574: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 575: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	127, // 576: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	129, // 577: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	47,  // 578: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 579: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	47,  // 580: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	138, // 581: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	120, // 582: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	120, // 583: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	47,  // 584: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	140, // 585: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	106, // 586: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	142, // 587: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	108, // 588: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	147, // 589: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	147, // 590: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	149, // 591: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	47,  // 592: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 593: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	47,  // 594: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	154, // 595: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	157, // 596: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	159, // 597: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	162, // 598: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	164, // 599: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	167, // 600: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	47,  // 601: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	172, // 602: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	175, // 603: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	177, // 604: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 605: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	177, // 606: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	184, // 607: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	47,  // 608: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	47,  // 609: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	47,  // 610: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	47,  // 611: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	47,  // 612: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	192, // 613: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	196, // 614: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	205, // 615: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	198, // 616: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	205, // 617: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	200, // 618: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	207, // 619: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	47,  // 620: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	209, // 621: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	47,  // 622: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	278, // 623: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	280, // 624: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	278, // 625: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	282, // 626: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	278, // 627: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	278, // 628: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	287, // 629: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	293, // 630: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	293, // 631: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	293, // 632: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	292, // 633: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	293, // 634: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	296, // 635: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	293, // 636: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	299, // 637: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	245, // 638: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	245, // 639: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	248, // 640: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	250, // 641: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	245, // 642: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	255, // 643: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	255, // 644: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	245, // 645: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	245, // 646: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	262, // 647: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	265, // 648: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	266, // 649: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	268, // 650: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	215, // 651: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	218, // 652: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	225, // 653: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	228, // 654: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	230, // 655: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	232, // 656: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	212, // 657: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	221, // 658: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	340, // 659: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	342, // 660: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	331, // 661: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 662: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 663: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 664: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 665: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	320, // 666: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	331, // 667: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 668: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 669: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 670: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 671: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 672: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	331, // 673: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	307, // 674: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	344, // 675: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	331, // 676: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	330, // 677: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	310, // 678: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	344, // 679: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	346, // 680: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	520, // [520:681] is the sub-list for method output_type
+	359, // [359:520] is the sub-list for method input_type
+	359, // [359:359] is the sub-list for extension type_name
+	359, // [359:359] is the sub-list for extension extendee
+	0,   // [0:359] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -30815,15 +31376,15 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[265].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[274].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[272].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[281].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   349,
+			NumMessages:   356,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -3740,15 +3740,19 @@ var Access_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Approvals_RequireApproval_FullMethodName = "/conclave.vault.v1.Approvals/RequireApproval"
-	Approvals_ListApprovals_FullMethodName   = "/conclave.vault.v1.Approvals/ListApprovals"
-	Approvals_ListRequests_FullMethodName    = "/conclave.vault.v1.Approvals/ListRequests"
-	Approvals_GetRequest_FullMethodName      = "/conclave.vault.v1.Approvals/GetRequest"
-	Approvals_DecideRequest_FullMethodName   = "/conclave.vault.v1.Approvals/DecideRequest"
-	Approvals_ExecuteRequest_FullMethodName  = "/conclave.vault.v1.Approvals/ExecuteRequest"
-	Approvals_StartLockdown_FullMethodName   = "/conclave.vault.v1.Approvals/StartLockdown"
-	Approvals_LiftLockdown_FullMethodName    = "/conclave.vault.v1.Approvals/LiftLockdown"
-	Approvals_ListLockdowns_FullMethodName   = "/conclave.vault.v1.Approvals/ListLockdowns"
+	Approvals_RequireApproval_FullMethodName   = "/conclave.vault.v1.Approvals/RequireApproval"
+	Approvals_ListApprovals_FullMethodName     = "/conclave.vault.v1.Approvals/ListApprovals"
+	Approvals_ListRequests_FullMethodName      = "/conclave.vault.v1.Approvals/ListRequests"
+	Approvals_GetRequest_FullMethodName        = "/conclave.vault.v1.Approvals/GetRequest"
+	Approvals_DecideRequest_FullMethodName     = "/conclave.vault.v1.Approvals/DecideRequest"
+	Approvals_ExecuteRequest_FullMethodName    = "/conclave.vault.v1.Approvals/ExecuteRequest"
+	Approvals_ListPasskeys_FullMethodName      = "/conclave.vault.v1.Approvals/ListPasskeys"
+	Approvals_AddPasskey_FullMethodName        = "/conclave.vault.v1.Approvals/AddPasskey"
+	Approvals_RevokePasskeys_FullMethodName    = "/conclave.vault.v1.Approvals/RevokePasskeys"
+	Approvals_SetPasskeyAddress_FullMethodName = "/conclave.vault.v1.Approvals/SetPasskeyAddress"
+	Approvals_StartLockdown_FullMethodName     = "/conclave.vault.v1.Approvals/StartLockdown"
+	Approvals_LiftLockdown_FullMethodName      = "/conclave.vault.v1.Approvals/LiftLockdown"
+	Approvals_ListLockdowns_FullMethodName     = "/conclave.vault.v1.Approvals/ListLockdowns"
 )
 
 // ApprovalsClient is the client API for Approvals service.
@@ -3773,6 +3777,16 @@ type ApprovalsClient interface {
 	// ExecuteRequest executes an approved request for its requester. If the request has `repeat` set, the requester must repeat the original
 	// call instead.
 	ExecuteRequest(ctx context.Context, in *ExecuteRequestRequest, opts ...grpc.CallOption) (*RequestReply, error)
+	// ListPasskeys returns the address at which passkeys are used, and the caller's passkeys. A caller who may list groups sees all.
+	ListPasskeys(ctx context.Context, in *ListPasskeysRequest, opts ...grpc.CallOption) (*ListPasskeysReply, error)
+	// AddPasskey asks to record a WebAuthn credential with which the caller approves requests. It always needs approval, and
+	// ExecuteRequest completes it.
+	AddPasskey(ctx context.Context, in *AddPasskeyRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// RevokePasskeys revokes one passkey of a person, or all of them. Their approvals stop counting.
+	RevokePasskeys(ctx context.Context, in *RevokePasskeysRequest, opts ...grpc.CallOption) (*OrderReply, error)
+	// SetPasskeyAddress sets the address of the console in which passkeys are used. Another address revokes every passkey, and then
+	// needs approval.
+	SetPasskeyAddress(ctx context.Context, in *SetPasskeyAddressRequest, opts ...grpc.CallOption) (*OrderReply, error)
 	// StartLockdown suspends all keys of a class, a label or an owner, including keys created later. When the call returns, no node uses
 	// them.
 	StartLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error)
@@ -3850,6 +3864,46 @@ func (c *approvalsClient) ExecuteRequest(ctx context.Context, in *ExecuteRequest
 	return out, nil
 }
 
+func (c *approvalsClient) ListPasskeys(ctx context.Context, in *ListPasskeysRequest, opts ...grpc.CallOption) (*ListPasskeysReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPasskeysReply)
+	err := c.cc.Invoke(ctx, Approvals_ListPasskeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) AddPasskey(ctx context.Context, in *AddPasskeyRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_AddPasskey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) RevokePasskeys(ctx context.Context, in *RevokePasskeysRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_RevokePasskeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *approvalsClient) SetPasskeyAddress(ctx context.Context, in *SetPasskeyAddressRequest, opts ...grpc.CallOption) (*OrderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderReply)
+	err := c.cc.Invoke(ctx, Approvals_SetPasskeyAddress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *approvalsClient) StartLockdown(ctx context.Context, in *LockdownRequest, opts ...grpc.CallOption) (*OrderReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OrderReply)
@@ -3902,6 +3956,16 @@ type ApprovalsServer interface {
 	// ExecuteRequest executes an approved request for its requester. If the request has `repeat` set, the requester must repeat the original
 	// call instead.
 	ExecuteRequest(context.Context, *ExecuteRequestRequest) (*RequestReply, error)
+	// ListPasskeys returns the address at which passkeys are used, and the caller's passkeys. A caller who may list groups sees all.
+	ListPasskeys(context.Context, *ListPasskeysRequest) (*ListPasskeysReply, error)
+	// AddPasskey asks to record a WebAuthn credential with which the caller approves requests. It always needs approval, and
+	// ExecuteRequest completes it.
+	AddPasskey(context.Context, *AddPasskeyRequest) (*OrderReply, error)
+	// RevokePasskeys revokes one passkey of a person, or all of them. Their approvals stop counting.
+	RevokePasskeys(context.Context, *RevokePasskeysRequest) (*OrderReply, error)
+	// SetPasskeyAddress sets the address of the console in which passkeys are used. Another address revokes every passkey, and then
+	// needs approval.
+	SetPasskeyAddress(context.Context, *SetPasskeyAddressRequest) (*OrderReply, error)
 	// StartLockdown suspends all keys of a class, a label or an owner, including keys created later. When the call returns, no node uses
 	// them.
 	StartLockdown(context.Context, *LockdownRequest) (*OrderReply, error)
@@ -3936,6 +4000,18 @@ func (UnimplementedApprovalsServer) DecideRequest(context.Context, *DecideReques
 }
 func (UnimplementedApprovalsServer) ExecuteRequest(context.Context, *ExecuteRequestRequest) (*RequestReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExecuteRequest not implemented")
+}
+func (UnimplementedApprovalsServer) ListPasskeys(context.Context, *ListPasskeysRequest) (*ListPasskeysReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPasskeys not implemented")
+}
+func (UnimplementedApprovalsServer) AddPasskey(context.Context, *AddPasskeyRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddPasskey not implemented")
+}
+func (UnimplementedApprovalsServer) RevokePasskeys(context.Context, *RevokePasskeysRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokePasskeys not implemented")
+}
+func (UnimplementedApprovalsServer) SetPasskeyAddress(context.Context, *SetPasskeyAddressRequest) (*OrderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPasskeyAddress not implemented")
 }
 func (UnimplementedApprovalsServer) StartLockdown(context.Context, *LockdownRequest) (*OrderReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartLockdown not implemented")
@@ -4075,6 +4151,78 @@ func _Approvals_ExecuteRequest_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Approvals_ListPasskeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPasskeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).ListPasskeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_ListPasskeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).ListPasskeys(ctx, req.(*ListPasskeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_AddPasskey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddPasskeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).AddPasskey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_AddPasskey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).AddPasskey(ctx, req.(*AddPasskeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_RevokePasskeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokePasskeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).RevokePasskeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_RevokePasskeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).RevokePasskeys(ctx, req.(*RevokePasskeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Approvals_SetPasskeyAddress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPasskeyAddressRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ApprovalsServer).SetPasskeyAddress(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Approvals_SetPasskeyAddress_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ApprovalsServer).SetPasskeyAddress(ctx, req.(*SetPasskeyAddressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Approvals_StartLockdown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LockdownRequest)
 	if err := dec(in); err != nil {
@@ -4159,6 +4307,22 @@ var Approvals_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExecuteRequest",
 			Handler:    _Approvals_ExecuteRequest_Handler,
+		},
+		{
+			MethodName: "ListPasskeys",
+			Handler:    _Approvals_ListPasskeys_Handler,
+		},
+		{
+			MethodName: "AddPasskey",
+			Handler:    _Approvals_AddPasskey_Handler,
+		},
+		{
+			MethodName: "RevokePasskeys",
+			Handler:    _Approvals_RevokePasskeys_Handler,
+		},
+		{
+			MethodName: "SetPasskeyAddress",
+			Handler:    _Approvals_SetPasskeyAddress_Handler,
 		},
 		{
 			MethodName: "StartLockdown",

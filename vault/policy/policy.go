@@ -229,7 +229,8 @@ func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
 	case fsm.Administrators:
 		return administrator
 	case fsm.Holders:
-		if role == fsm.RoleForeign && d.Action != fsm.ActionOf(fsm.RevokeToken{}) && d.Action != fsm.ActionOf(fsm.ResetFactor{}) { // only his authority renews him
+		revokes := d.Action == fsm.ActionOf(fsm.RevokeToken{}) || d.Action == fsm.ActionOf(fsm.RevokePasskeys{})
+		if role == fsm.RoleForeign && !revokes && d.Action != fsm.ActionOf(fsm.ResetFactor{}) { // only his authority renews him
 			return false
 		}
 		return administrator || !custodian && on.Holder == p.ID

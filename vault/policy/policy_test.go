@@ -237,7 +237,8 @@ func TestForeignClients(t *testing.T) {
 	} {
 		key := labelled(users)
 		for d := range fsm.Deeds() {
-			want := d.Who == fsm.Everybody || d.Action == "token.revoke" || d.Action == "factor.reset" || may && (d.Who == fsm.KeyUsers || d.Who == fsm.KeyReaders)
+			want := d.Who == fsm.Everybody || d.Action == "token.revoke" || d.Action == "factor.reset" || d.Action == "passkey.revoke" ||
+				may && (d.Who == fsm.KeyUsers || d.Who == fsm.KeyReaders)
 			if err := policy.Authorize(s.m.State(), api, d.Action, fsm.Resource{Key: &key, Holder: api.ID, Purpose: fsm.PurposeRoster}); (err == nil) != want || !want && !errors.Is(err, policy.ErrDenied) {
 				t.Errorf("%s with users=%s: %v", d.Action, users, err)
 			}

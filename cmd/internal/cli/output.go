@@ -355,7 +355,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
 		case "node", "class", "ca", "wallet", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider", "credential",
-			"tang":
+			"tang", "passkey":
 			return group.CommandPath() + " list"
 		case "ceremony", "factor": // there has been none
 			return ""

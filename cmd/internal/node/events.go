@@ -27,12 +27,12 @@ func (n *node) announceEvents(ctx context.Context) error {
 
 // recordEvent puts a message into the usage log, as recordAlert does. No call of the API lists such records.
 func (n *node) recordEvent(ctx context.Context, m alert.Message, raised bool) bool {
-	action, r := feed.Cleared, alert.EventRuleOf(m.Kind)
+	action := feed.Cleared
 	if raised {
 		action = feed.Raised
 	}
 	durable := n.usage.AppendAlert(action, m.What, usage.Alert{
-		Name: string(m.Kind), Severity: r.Severity(), ID: n.cfg.Node + "/" + string(m.Kind) + "/" + m.ID, Why: r.Why, Next: alert.EventNext,
+		Name: string(m.Kind), Severity: m.Severity(), ID: n.cfg.Node + "/" + string(m.Kind) + "/" + m.ID, Why: m.Why(), Next: m.Next(),
 	})
 	if durable == nil {
 		return false

@@ -35,6 +35,8 @@ type Message struct {
 	What string `json:"what"`
 	// Events has when each was raised, by its id.
 	Events map[string]fsm.Time `json:"events"`
+	// Page is set in a message of the kind RequestOpened, whose Events are requests.
+	Page string `json:"page,omitempty"`
 }
 
 // AnnouncerConfig is the configuration of an Announcer.
@@ -54,6 +56,7 @@ type Announcer struct {
 	told       announced
 	unsaved    bool
 	singles    *rate.Limiter
+	requests   *rate.Limiter
 	summarised map[fsm.MisuseKind]time.Time
 }
 
@@ -67,6 +70,7 @@ type announced struct {
 // NewAnnouncer reads what an earlier process has announced, and starts nothing.
 func NewAnnouncer(cfg AnnouncerConfig) *Announcer {
 	a := &Announcer{cfg: cfg, singles: rate.NewLimiter(rate.Every(singleEvery), singleBurst), summarised: map[fsm.MisuseKind]time.Time{}}
+	a.requests = rate.NewLimiter(rate.Every(singleEvery), singleBurst)
 	if cfg.Record == nil {
 		return a
 	}
@@ -105,7 +109,7 @@ func (a *Announcer) announce(ctx context.Context, s *fsm.State) {
 		open[m.ID] = m
 	}
 	a.told.Messages = slices.DeleteFunc(a.told.Messages, func(m Message) bool {
-		stays := slices.ContainsFunc(slices.Collect(maps.Keys(m.Events)), func(id string) bool { return open[id] != nil })
+		stays := slices.ContainsFunc(slices.Collect(maps.Keys(m.Events)), func(id string) bool { return open[id] != nil || isOpen(s, id) })
 		return !stays && a.record(ctx, m, false)
 	})
 	for _, m := range a.told.Messages {
@@ -121,6 +125,7 @@ func (a *Announcer) announce(ctx context.Context, s *fsm.State) {
 			}
 		}
 	}
+	a.announceRequests(ctx, s, told)
 	if a.unsaved && a.cfg.Record != nil {
 		a.told.Epoch, a.told.Index = s.Cluster().Epoch, s.Applied()
 		b, err := json.Marshal(a.told)
@@ -161,7 +166,7 @@ func (a *Announcer) record(ctx context.Context, m Message, raised bool) bool {
 		return false
 	}
 	if a.unsaved = true; raised {
-		a.cfg.Logger.Warn("alert raised", "alert", m.Kind, "what", m.What, "next", EventNext)
+		a.cfg.Logger.Warn("alert raised", "alert", m.Kind, "what", m.What, "next", m.Next())
 	} else {
 		a.cfg.Logger.Info("alert cleared", "alert", m.Kind, "what", m.What)
 	}

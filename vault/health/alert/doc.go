@@ -3,6 +3,7 @@
 // Each node judges by itself, from its own state and parts. It asks no other node, writes nothing to raft, and needs no master key.
 //
 // Events of misuse are apart: package misuse raises them, EventRules has their wording, and an Announcer tells the receivers.
+// It also sends them the link to each approval request.
 //
 // Invariants
 //

@@ -389,7 +389,7 @@ func (k *Keeper) Groups(ctx context.Context, c policy.Principal) (all []Membersh
 		all = append(all, Membership{fsm.CustodiansGroup, fsm.Member{Who: who}, true})
 	}
 	for _, g := range s.Access().Groups() {
-		living := s.Approvals().Approvers(fsm.Approval{Groups: []string{g.Name}}, "")
+		living := s.Approvals().Approvers(fsm.Approval{Groups: []string{g.Name}, Passkeys: 1}, "")
 		if len(g.Members) == 0 { // grants or rules still name it
 			all = append(all, Membership{Group: g.Name})
 		}

@@ -56,7 +56,7 @@ func (k *Keeper) request(s *fsm.State, r *fsm.ChangeRequest) Request {
 		q := Quorum{Approval: rule}
 		if out.State == Waiting || out.State == Approved {
 			q.Have = s.Approvals().Counted(r, rule)
-			q.Can = slices.DeleteFunc(s.Approvals().Approvers(rule, r.By), func(w fsm.Who) bool { return slices.Contains(q.Have, w) })
+			q.Can = s.Approvals().Outstanding(r, rule)
 		}
 		out.Quorums = append(out.Quorums, q)
 	}
@@ -69,7 +69,10 @@ func maySee(s *fsm.State, c policy.Principal, r *fsm.ChangeRequest) bool {
 		cmd, _ := fsm.DecodeCommand(r.Command)
 		return slices.Contains(token.Token.Terms.Keys, string(s.Concerned(cmd).Name))
 	}
-	return r.By == c.ID || s.Approvals().MayDecide(r, c.ID, c.Credential) || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
+	decides := func() bool {
+		return s.Approvals().MayDecide(r, c.ID, c.Credential) || len(s.Approvals().DecidingPasskeys(r, c.ID)) > 0
+	}
+	return r.By == c.ID || decides() || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
 }
 
 // Requests lists a page of those that the caller may see, the oldest first, from after the one that was opened at an index; ended ones too, if all are wanted.

@@ -12,6 +12,6 @@ func Commands(e *cli.Env) []*cobra.Command {
 		contextCommand(e), whoamiCommand(e),
 		loginCommand(e), logoutCommand(e), providerCommand(e), factorCommand(e), grantCommand(e, false),
 		grantCommand(e, true), grantsCommand(e), rolesCommand(e), groupCommand(e), reviewCommand(e),
-		canICommand(e), whoCanCommand(e), whyCommand(e), approvalCommand(e), requestCommand(e),
+		canICommand(e), whoCanCommand(e), whyCommand(e), approvalCommand(e), requestCommand(e), passkeyCommand(e),
 	}
 }

@@ -50,7 +50,10 @@ Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave 
 		}),
 	}
 	cli.WhyFlag(require, &req.Reason, false)
+	require.Flags().Uint32Var(&req.Rule.Passkeys, "passkeys", 0,
+		"how many of the approvals may come from passkeys in a node's console; see conclave help passkeys")
 	columns := []cli.Column{cli.At("operation"), cli.At("class"), cli.At("quorum"), {Title: "OF", Value: approvingGroups}, cli.As("can approve", "approvers")}
+	columns = append(columns, cli.As("by passkey", "passkeys"))
 	c.AddCommand(require, &cobra.Command{
 		Use: "list", Short: "List the approval rules of the cluster and its classes, and how many people can approve", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {

@@ -59,7 +59,7 @@ func (t Trial) Show(ctx context.Context, e *cli.Env, c *client.Client, req *vaul
 	reply.UsedGrants = nil
 	e.Say("nothing was changed; it would have refused %d uses since %s", countOf(reply), req.GetSince().AsTime().Format(time.RFC3339))
 	for _, rule := range reply.GetNeeds() {
-		e.Say("it needs approval by %s", fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups()}.Quota())
+		e.Say("it needs approval by %s", fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}.Quota())
 	}
 	if len(reply.GetItems()) == 0 && !e.Structured() {
 		return nil

@@ -206,7 +206,7 @@ func (f *controlFlags) add(c *cobra.Command) {
 	s.StringVar(&f.file, "file", "", "the class as YAML or JSON, in the form that get prints; - for stdin")
 	listflag.Var(s, &f.algorithms, "algorithm", "allow only these algorithms; repeatable; an empty value allows all")
 	listflag.LinesVar(s, &f.approvals, "approval",
-		"approval `rule`, repeatable: operation:quorum, optionally followed by :group+group; "+
+		"approval `rule`, repeatable: operation:quorum, optionally followed by :group+group and then :passkeys=N; "+
 			"without a group, custodians approve; operations: "+
 			strings.Join(fsm.ApprovalOperations(true), ", "))
 	listflag.Var(s, &f.named, "decrypt-without-quorum-for",
@@ -403,9 +403,14 @@ func setControl(control pflag.Value, text string) error {
 
 const classForm = "conclave class get standard -o yaml shows the format"
 
-// parseApproval reads OPERATION:QUORUM or OPERATION:QUORUM:GROUP+GROUP.
+// parseApproval reads OPERATION:QUORUM or OPERATION:QUORUM:GROUP+GROUP, which :passkeys=N may follow.
 func parseApproval(text string) (*vaultpb.Approval, error) {
-	parts := strings.Split(text, ":")
+	rule, count, optsIn := strings.Cut(text, ":passkeys=")
+	passkeys, err := strconv.ParseUint(count, 10, 32)
+	if optsIn && err != nil {
+		return nil, cli.BadArgument(fmt.Sprintf("--approval %q does not end in passkeys=N, where N is a number", text), "")
+	}
+	parts := strings.Split(rule, ":")
 	bad := cli.BadArgument(fmt.Sprintf("--approval %q is not operation:quorum or operation:quorum:group+group", text), "")
 	if len(parts) < 2 || len(parts) > 3 {
 		return nil, bad
@@ -414,7 +419,7 @@ func parseApproval(text string) (*vaultpb.Approval, error) {
 	if err != nil {
 		return nil, bad
 	}
-	a := &vaultpb.Approval{Operation: parts[0], Quorum: uint32(n)}
+	a := &vaultpb.Approval{Operation: parts[0], Quorum: uint32(n), Passkeys: uint32(passkeys)}
 	if len(parts) == 3 {
 		a.Groups = strings.Split(parts[2], "+")
 	}

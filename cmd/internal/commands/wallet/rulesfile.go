@@ -34,8 +34,9 @@ type rulesFile struct {
 }
 
 type approvers struct {
-	Group word   `yaml:"group,omitempty"`
-	Count uint32 `yaml:"count"`
+	Group    word   `yaml:"group,omitempty"`
+	Count    uint32 `yaml:"count"`
+	Passkeys uint32 `yaml:"passkeys,omitempty"`
 }
 
 type chainRules struct {
@@ -180,7 +181,7 @@ func parseRules(file []byte) (*vaultpb.WalletRules, error) {
 		if a.Count == 0 {
 			return nil, errors.New("approvers needs a count of at least 1")
 		}
-		rules.Approvers = &vaultpb.WalletApprovers{Group: string(a.Group), Count: a.Count}
+		rules.Approvers = &vaultpb.WalletApprovers{Group: string(a.Group), Count: a.Count, Passkeys: a.Passkeys}
 	}
 	for _, c := range f.Chains {
 		chain, err := c.toPB()
@@ -238,7 +239,7 @@ func formatRules(r *vaultpb.WalletRules) (string, error) {
 	f := rulesFile{Period: r.GetPeriod().AsDuration(), Rescue: word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
 	f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses = r.GetDenyLists(), r.GetStopAfterRefusals(), r.GetChangeAddresses()
 	if a := r.GetApprovers(); a != nil {
-		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount()}
+		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount(), a.GetPasskeys()}
 	}
 	for _, c := range r.GetChains() {
 		f.Chains = append(f.Chains, chainOf(c))

@@ -1,0 +1,177 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// A passkey shows its holder nothing of what it signs, and the page comes from a node. So a rule says how many of its approvals may
+// come from passkeys (Approval.Passkeys), and the others need the approver's own program.
+
+// validPasskeys refuses a number that could never apply.
+func (a Approval) validPasskeys() error {
+	switch {
+	case a.Passkeys > a.Quorum:
+		return invalid("passkeys: %d approvals cannot come from passkeys, because the rule needs only %d", a.Passkeys, a.Quorum)
+	case a.Passkeys > 0 && slices.Equal(a.groups(), []string{CustodiansGroup}):
+		return invalid("passkeys: custodians approve with their own program, so name a group")
+	}
+	return nil
+}
+
+// strictest is the rule that is met exactly when both are. They have the same groups.
+func (a Approval) strictest(other Approval) Approval {
+	ownProgram := max(a.Quorum-a.Passkeys, other.Quorum-other.Passkeys)
+	if other.Quorum > a.Quorum {
+		a = other
+	}
+	a.Passkeys = a.Quorum - ownProgram
+	return a
+}
+
+// passkeysFor lists the passkeys that count for a rule now. instead is as for members.
+func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
+	if a.Passkeys == 0 {
+		return nil
+	}
+	stands := as.state.Passkeys().standing()
+	return slices.DeleteFunc(as.state.Passkeys().All(), func(p *Passkey) bool {
+		seated := slices.ContainsFunc(p.Groups, func(name string) bool {
+			return slices.Contains(a.Groups, name) && slices.Contains(as.members(Approval{Groups: []string{name}}, instead), p.Holder)
+		})
+		return !seated || !stands(p.Holder) || as.state.Compromises().Stolen(sha256.Sum256(p.Key))
+	})
+}
+
+// capacity is the largest number of approvals that a rule can get now, without one person's. Empty leaves out nobody.
+func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
+	count := func(passkeys uint32) int {
+		people := as.living(Approval{Groups: a.Groups, Passkeys: passkeys}, instead)
+		return len(slices.DeleteFunc(people, func(w Who) bool { return without != "" && w.samePerson(without) }))
+	}
+	n := count(0)
+	if a.Passkeys > 0 {
+		n = min(count(a.Passkeys), n+int(a.Passkeys))
+	}
+	return n
+}
+
+// Capacity is the largest number of approvals that a rule can get now.
+func (as Approvals) Capacity(a Approval) int { return as.capacity(a, nil, "") }
+
+// seatedByProvider reports whether a provider's user approves for a rule with a passkey. No administrator chooses such a name.
+func (as Approvals) seatedByProvider(a Approval, who Actor) bool {
+	theirs := func(p *Passkey) bool { return p.Holder.Who == WhoOf(who) }
+	return who.Role() == RoleForeign && slices.ContainsFunc(as.passkeysFor(a, nil), theirs)
+}
+
+// countedByPasskey lists the people whose approval with a passkey counts for a rule, beside those who approved with their own program.
+func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who) (people []Who) {
+	if !slices.ContainsFunc(r.Consents, func(c Consent) bool { return c.Passkey != nil }) {
+		return nil
+	}
+	passkeys, challenge := as.passkeysFor(a, nil), warrant.Challenge(r.Hash(), true)
+	for _, c := range r.Consents {
+		if c.Passkey == nil || len(people) == int(a.Passkeys) {
+			continue
+		}
+		p, who := as.state.Passkeys().withKey(c.Passkey.Key), WhoOf(c.By)
+		another := !who.samePerson(WhoOf(r.By)) && !slices.ContainsFunc(slices.Concat(beside, people), who.samePerson)
+		if slices.Contains(passkeys, p) && p.Holder.Who == who && another && c.Passkey.Check(p.Address, challenge) == nil {
+			people = append(people, who)
+		}
+	}
+	return people
+}
+
+// DecidingPasskeys lists the passkeys with which an identity can decide a request.
+func (as Approvals) DecidingPasskeys(r *ChangeRequest, who Actor) (all []*Passkey) {
+	name := WhoOf(who)
+	if name.samePerson(WhoOf(r.By)) || len(as.state.Passkeys().Of(name)) == 0 {
+		return nil
+	}
+	for _, a := range r.Needs {
+		for _, p := range as.passkeysFor(a, nil) {
+			if p.Holder.Who == name && !slices.Contains(all, p) {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+// checkAssertion refuses a decision that none of the caller's passkeys for the request has signed.
+func (c DecideRequest) checkAssertion(x *execution, r *ChangeRequest) error {
+	p := x.state.Passkeys().withKey(c.Passkey.Key)
+	switch {
+	case len(c.Signature.Key)+len(c.Signature.Value) > 0:
+		return invalid("a decision has either a signature or a passkey's assertion")
+	case !slices.Contains(x.state.Approvals().DecidingPasskeys(r, x.entry.Actor), p):
+		return refuse(CodeDenied, "this is not a passkey with which you can decide request %s; see conclave passkey list", r.ID())
+	}
+	if err := c.Passkey.Check(p.Address, warrant.Challenge(r.Hash(), c.Approve)); err != nil {
+		return refuse(CodeDenied, "the passkey's answer does not count for request %s: %s", r.ID(), err)
+	}
+	return nil
+}
+
+// withPasskey decides an open request. The event has the whole assertion, so an auditor can verify it from the log alone.
+func (c DecideRequest) withPasskey(x *execution, r *ChangeRequest) error {
+	if err := c.checkAssertion(x, r); err != nil {
+		return err
+	}
+	a := c.Passkey
+	told := Event{Subject: r.subject(), SubjectID: r.ID(), To: "approved", Reason: c.Reason, Detail: fmt.Sprintf(
+		"passkey=%s key=%x signature=%x authenticator_data=%x client_data=%x",
+		passkeyID(a.Key), a.Key, a.Signature, a.AuthenticatorData, a.ClientData)}
+	if !c.Approve {
+		told.To = RequestRejected
+		x.emit(told)
+		r.end(x, RequestRejected, c.Reason)
+		return nil
+	}
+	next := *r
+	next.Consents = slices.DeleteFunc(slices.Clone(r.Consents), func(have Consent) bool { return have.By == x.entry.Actor })
+	next.Consents = append(next.Consents, Consent{By: x.entry.Actor, Passkey: a, At: x.state.now})
+	if err := x.state.Approvals().gains(r, &next, WhoOf(x.entry.Actor)); err != nil {
+		return err
+	}
+	x.state.changeRequests.Set(r.ID(), &next)
+	x.emit(told)
+	return nil
+}
+
+// gains refuses an approval with a passkey that would not count, or that would replace one of the same person that does.
+func (as Approvals) gains(r, next *ChangeRequest, who Who) error {
+	counts := func(in *ChangeRequest) bool {
+		return slices.ContainsFunc(in.Needs, func(a Approval) bool { return slices.ContainsFunc(as.Counted(in, a), who.samePerson) })
+	}
+	switch {
+	case counts(r):
+		return refuse(CodeExists, "you have already approved request %s, and your approval counts only once", r.ID())
+	case len(next.Consents) > maxConsents:
+		return refuse(CodeLimit, "request %s has %d approvals, which is the limit", r.ID(), maxConsents)
+	case !counts(next):
+		return refuse(CodeConflict, "request %s has all the approvals that may come from passkeys: "+
+			"any others must come from the approver's own program (conclave request approve)", r.ID())
+	}
+	return nil
+}
+
+// Outstanding lists the people whose approval of a request could still count for a rule.
+func (as Approvals) Outstanding(r *ChangeRequest, a Approval) []Who {
+	have, ownProgram := as.Counted(r, a), Approval{Groups: a.Groups}
+	if a.Passkeys > 0 && len(have)-len(as.Counted(r, ownProgram)) == int(a.Passkeys) {
+		a = ownProgram
+	}
+	return slices.DeleteFunc(as.Approvers(a, r.By), func(w Who) bool { return slices.ContainsFunc(have, w.samePerson) })
+}
+
+// check refuses a wallet's approvers that no rule could name.
+func (a Approvers) check() error {
+	return cmp.Or(ValidPersonName(a.group()), Approval{Quorum: a.Count, Groups: []string{a.group()}, Passkeys: a.Passkeys}.validPasskeys())
+}
