@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -48,7 +49,7 @@ func startWine(t *testing.T) wine {
 	}
 	script := func(name, command string) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, fmt.Appendf(nil, wineScript, os.Getenv("PATH"), w.prefix, command), 0o700); err != nil {
+		if err := os.WriteFile(path, fmt.Appendf(nil, wineScript, dir+"/bin:"+os.Getenv("PATH"), w.prefix, command), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		return path
@@ -58,9 +59,10 @@ func startWine(t *testing.T) wine {
 
 	// Wine's own processes outlive the command that starts them, so they must not inherit its pipes or its terminal.
 	detached, home := script("detached", "</dev/null >/dev/null 2>&1 setsid --wait"), harness.Shell{Env: []string{"HOME=" + dir}}
-	if err := os.Mkdir(w.prefix, 0o700); err != nil {
+	if err := errors.Join(os.Mkdir(w.prefix, 0o700), os.Mkdir(filepath.Join(dir, "bin"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
+	script("bin/xdg-open", "curl --silent --noproxy '*'") // Wine's default browser
 	run(home, detached, "wineserver", "--persistent")
 	t.Cleanup(func() { run(home, detached, "sh", "-c", "wineserver --kill; wineserver --wait") }) // only that of this prefix
 	run(home, detached, "wine", "wineboot", "--init")
@@ -114,7 +116,7 @@ func TestAWindowsUser(t *testing.T) {
 	c.found(t)
 	c.joinRest(t)
 	c.admin.dir = t.TempDir()
-	alice := windowsCeremony(t, w, c)
+	alice, bob := windowsCeremony(t, w, c)
 
 	pc := caller{program: w.program, dir: t.TempDir(), env: map[string]string{"HOME": c.dir}, said: c.said}
 	if o := pc.ok(t, manualtest.Says(t, "install.md", "version")...); !strings.Contains(o.out, "windows/amd64") {
@@ -159,12 +161,39 @@ func TestAWindowsUser(t *testing.T) {
 	pc.refuses(t, 1, "icacls", drill...)
 	alice.must(os.Chmod(identity, 0o600))
 	c.admin.ok(t, drill...)
+
+	t.Run("a recovery", func(t *testing.T) {
+		spare, doc := &member{dir: filepath.Join(c.dir, "spare")}, c.docs[2]
+		doc.Node, doc.Join.TokenFile = "spare", ""
+		doc.write(t, spare)
+		pc.ok(t, "backup", "save", "monday.backup")
+		pc.ok(t, "backup", "verify", "monday.backup")
+		linux := c.admin
+		linux.dir = pc.dir
+		restore := []string{"restore", "monday.backup", "--rehearse", "--config", spare.config()}
+		asked := linux.ok(t, append(restore, "--out", "request.txt")...).errors
+		said := fingerprintLine.FindStringSubmatch(asked)
+		if said == nil {
+			t.Fatalf("the machine shows no fingerprint:\n%s", asked)
+		}
+		answer := []string{"custodian", "answer", "request.txt", "--fingerprint", strings.Join(strings.Fields(said[1]), " ")}
+		pc.ok(t, append(answer, "--identity", identity, "--passphrase-file", phrase, "--out", "alice.answer")...)
+		linux.ok(t, append(answer, "--identity", filepath.Join(bob.dir, "bob.identity"),
+			"--passphrase-file", c.secret(t, "bob.txt", carolsPhrase), "--out", "bob.answer")...)
+		linux.ok(t, append(restore, "--answer", "alice.answer", "--answer", "bob.answer")...)
+	})
+	t.Run("a node's usage log", func(t *testing.T) {
+		n := c.nodes[2]
+		key := c.admin.logKey(t, n)
+		c.stop(t, n)
+		pc.ok(t, "usage", "verify", "--data-dir", n.data(), "--log-key", key)
+	})
 }
 
 const alicesPhrase = "grüne Äpfel für die Straße"
 
 // windowsCeremony holds the first ceremony, and after a restart unseals the cluster with Alice's share and Bob's.
-func windowsCeremony(t *testing.T, w wine, c *ownCluster) (alice *sitter) {
+func windowsCeremony(t *testing.T, w wine, c *ownCluster) (alice, bob *sitter) {
 	site := &newSite{t: t, desk: newSitter(t)}
 	host, err := harness.Start(harness.Shell{Dir: site.desk.dir, Env: c.admin.environ()}.Command(
 		program, "ceremony", "host", "alice", "bob", "carol", "--threshold", "2"))
@@ -212,7 +241,7 @@ func windowsCeremony(t *testing.T, w wine, c *ownCluster) (alice *sitter) {
 	alice.runs("unseal", "--identity", "alice.identity").answers(".identity:", alicesPhrase)
 	alice.ends(0, "Unsealed: m1, m2, m3")
 	c.serving(t, time.Minute)
-	return alice
+	return alice, bob
 }
 
 func windowsFiles(t *testing.T, pc, linux caller) {
@@ -240,8 +269,6 @@ func windowsFiles(t *testing.T, pc, linux caller) {
 		}
 	}
 
-	pc.ok(t, "backup", "save", "monday.backup")
-	pc.ok(t, "backup", "verify", "monday.backup")
 	pc.ok(t, "log", "export", "--out", "log.jsonl")
 	pc.ok(t, "log", "verify", "log.jsonl")
 	if drafts, _ := filepath.Glob(filepath.Join(pc.dir, ".*.new")); len(drafts) > 0 {

@@ -2,6 +2,8 @@ package system_test
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"testing"
 
@@ -20,5 +22,18 @@ func TestTheShellGetsALineAsItWasWritten(t *testing.T) {
 func TestNoHandleIsTakenForADescriptor(t *testing.T) {
 	if _, err := system.Inherited(4, "secret"); err == nil {
 		t.Error("descriptor 4 was accepted")
+	}
+}
+
+func TestTheBrowserGetsTheWholeAddress(t *testing.T) {
+	const query = "state=a%20b&scope=openid" // cmd.exe would end the address at the ampersand
+	asked := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { asked <- r.URL.RawQuery }))
+	defer server.Close()
+	if err := system.Browse(server.URL + "/?" + query); err != nil {
+		t.Fatal(err)
+	}
+	if got := <-asked; got != query {
+		t.Errorf("the browser asked for %q", got)
 	}
 }

@@ -1,6 +1,7 @@
 package wholefile
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
@@ -134,10 +135,16 @@ func CopyPermissions(to, from string) error {
 		}
 		entry.Header.AceFlags &^= windows.INHERITED_ACE
 	}
-	const onlyThisList = windows.DACL_SECURITY_INFORMATION | windows.PROTECTED_DACL_SECURITY_INFORMATION
-	err = windows.SetNamedSecurityInfo(to, windows.SE_FILE_OBJECT, onlyThisList, nil, nil, list, nil)
-	if err != nil {
-		return &fs.PathError{Op: "setting the access list of", Path: to, Err: err}
+	if err := d.SetControl(windows.SE_DACL_PROTECTED, windows.SE_DACL_PROTECTED); err != nil {
+		return err
 	}
-	return nil
+	// Unlike SetNamedSecurityInfo, this sets the list as it is, and never merges that of the folder into it.
+	f, err := createFile(to, windows.READ_CONTROL|windows.WRITE_DAC, nil, windows.OPEN_EXISTING)
+	if err != nil {
+		return err
+	}
+	if err = windows.SetKernelObjectSecurity(windows.Handle(f.Fd()), windows.DACL_SECURITY_INFORMATION, d); err != nil {
+		err = &fs.PathError{Op: "setting the access list of", Path: to, Err: err}
+	}
+	return errors.Join(err, f.Close())
 }

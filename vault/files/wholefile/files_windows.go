@@ -28,18 +28,22 @@ func createMovable(path string, mode os.FileMode) (*os.File, error) {
 		attributes = &windows.SecurityAttributes{SecurityDescriptor: private}
 		attributes.Length = uint32(unsafe.Sizeof(*attributes))
 	}
-	return createFile(path, attributes, windows.CREATE_NEW)
+	return createFile(path, readWrite, attributes, windows.CREATE_NEW)
 }
 
-func openMovable(path string) (*os.File, error) { return createFile(path, nil, windows.OPEN_EXISTING) }
+func openMovable(path string) (*os.File, error) {
+	return createFile(path, readWrite, nil, windows.OPEN_EXISTING)
+}
+
+const readWrite = windows.GENERIC_READ | windows.GENERIC_WRITE
 
 // createFile differs from os.OpenFile in FILE_SHARE_DELETE, without which an open file can be neither renamed nor removed.
-func createFile(path string, attributes *windows.SecurityAttributes, disposition uint32) (*os.File, error) {
+func createFile(path string, access uint32, attributes *windows.SecurityAttributes, disposition uint32) (*os.File, error) {
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	name, err := windows.UTF16PtrFromString(path)
 	var h windows.Handle
 	if err == nil {
-		h, err = windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, share, attributes, disposition,
+		h, err = windows.CreateFile(name, access, share, attributes, disposition,
 			windows.FILE_ATTRIBUTE_NORMAL|windows.FILE_FLAG_OPEN_REPARSE_POINT, 0)
 	}
 	if err != nil {
