@@ -199,6 +199,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 		Administrators, Restricts | Officers | Governs | Mends, "", 0, 94, RequireApproval{}},
 	{ReadRequests, "list the requests that you have opened or can approve; with log.list, all requests", Everybody, 0, "", 0, 0, nil},
 	{"request.decide", "approve or reject a request, with a signature", Everybody, Foreseen, "", 0, 95, DecideRequest{}},
+	{"request.explain", "give the reason for your own request", Everybody, Foreseen | Level3, "", 0, 99, ExplainRequest{}},
 	{"request.open", "record that a command is waiting for approval", ByItself, 0, "", 0, 0, nil},
 	{"request.end", "record that a request was executed, rejected or withdrawn, or is outdated", ByItself, 0, "", 0, 0, nil},
 

@@ -55,6 +55,8 @@ type ChangeRequest struct {
 
 	// WayOut marks a request that gets a wallet out of trouble. Those are counted apart, so that no others can take their room.
 	WayOut bool `cbor:"20,keyasint,omitempty" level:"3"`
+	// Explanation is the requester's reason: see ExplainRequest.
+	Explanation string `cbor:"40,keyasint,omitempty" level:"3"`
 }
 
 // Consent is one person's approval.

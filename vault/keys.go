@@ -317,6 +317,7 @@ type KeyFilter struct {
 	Algorithms []string
 	Kinds      []string
 	Labels     []string
+	Owner      string        // as in grants; empty: anyone
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
 	OrderBy    string        // one of keyOrders, after a "-" in reverse; empty: by name, without counting
@@ -366,9 +367,17 @@ func (f KeyFilter) matches(k fsm.Key) bool {
 	if k.Name.Own() && !strings.HasPrefix(f.Prefix, fsm.OwnKeys) { // those are shown to whoever asks for them
 		return false
 	}
+	if f.Owner != "" && fsm.WhoOf(k.Owner) != f.owner() {
+		return false
+	}
 	return f.inState(k) && among(f.Classes, k.Class) && among(f.Algorithms, k.Algorithm) &&
 		(len(f.Kinds) == 0 || among(f.Kinds, k.KindName())) &&
 		!slices.ContainsFunc(f.Labels, func(want string) bool { return !labelled(k, want) })
+}
+
+// owner also accepts user/NAME and foreign/AUTHORITY/NAME, as logs show them.
+func (f KeyFilter) owner() fsm.Who {
+	return fsm.Who(strings.TrimPrefix(strings.TrimPrefix(f.Owner, "user/"), "foreign/"))
 }
 
 // inState: an older version that is active still signs, and one that waits will. What a compromised version signed is still in the world; what an older one encrypted is lost with it.

@@ -37,9 +37,9 @@ func TestHotWallet(t *testing.T) {
 	})
 
 	p.sees(b, "wallet sign", `more than 5 ETH`, `needs 2 of @treasury`)
-	p.sees(b, "request list", `treasury/hot pays: 7 ETH to 0x3333`)
+	p.sees(b, "request list", `Pay 7 ETH on Ethereum to 0x3333…3333 \(treasury/hot\)`)
 	p.sees(b, "wallet show", `^1 +ETH +4 +16 +6 +any$`)
-	p.sees(b, "request show", `^ +chain: 1$`, `^ +sender: 0x`, `^ +pays: 7 ETH to 0x3333`, `^ +fee at most: 0.02 ETH$`)
+	p.sees(b, "request show", `\(chain ID 1\)$`, `^ +sender +0x`, `^ +pays +7 ETH to 0x3333`, `^ +fee at most +0.02 ETH$`)
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "wallet history", `4 ETH to 0x1111`, `7 ETH to 0x3333`)
 	p.sees(b, "wallet history", `^time,id,kind,entry,amount,asset,address,`,
@@ -48,7 +48,7 @@ func TestHotWallet(t *testing.T) {
 	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
 	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +6 +any$`)
 	p.sees(b, "wallet set-rules", `the limit for ETH to any allows more`)
-	p.sees(b, "request show", `^note +.*\[ETH to any\].per_period changes from "12" to "20"$`)
+	p.sees(b, "request show", `^ +change +.*ETH to any, per period changes from "12" to "20"$`)
 
 	p.sees(b, "wallet address", `^bc1q`)
 	p.sees(b, "wallet address", `^wpkh\(.*/0/\*\)#`, `^wpkh\(.*/1/\*\)#`)

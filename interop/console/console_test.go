@@ -53,9 +53,10 @@ func locally(t *testing.T, c *rig.Cluster, command string) *browser.Browser {
 
 // look checks the page's accessibility on a desk in daylight, and on a telephone at night.
 func look(b *browser.Browser, name string) {
-	b.Size(360, 740)
+	b.Size(390, 844)
 	b.Dark(true)
 	b.Screenshot(name + "-small")
+	b.Size(360, 740)
 	b.Audit()
 	b.Size(1280, 800)
 	b.Dark(false)
@@ -89,7 +90,7 @@ func TestTheConsole(t *testing.T) {
 		run  func(*testing.T, *rig.Cluster)
 	}{
 		{"manual", theManual}, {"keys", keys}, {"without script", withoutScript}, {"approvals", approvals}, {"log", log}, {"provider", provider},
-		{"officer", officer}, {"ceremonies", ceremonies}, {"second factors", factors}, {"nodes", nodes},
+		{"officer", officer}, {"treasury", treasury}, {"ceremonies", ceremonies}, {"second factors", factors}, {"nodes", nodes},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, c) })
 	}
@@ -140,7 +141,7 @@ func keys(t *testing.T, c *rig.Cluster) {
 
 	tabTo(t, b, "payments/api")
 	b.Press(browser.Enter)
-	await(b, "Signs the <b>receipts</b>", "demo through label users", "demo: 1 × key.sign", "key.activate version 1")
+	await(b, "Signs the <b>receipts</b>", "demo through label users", "demo: 1 × sign", "Activate, version 1")
 	b.Click("What is not possible now, and why")
 	b.Await("deactivate it first")
 	look(b, "key")
@@ -195,11 +196,11 @@ func approvals(t *testing.T, c *rig.Cluster) {
 	b.Click("Destroy")
 	b.Await("Nothing is done yet")
 
-	alice.Await("asks for your approval: key.destroy web/cookies") // her page has updated itself
+	alice.Await("key web/cookies administrator/admin asks for your approval") // her page has updated itself
 	alice.Click("Approvals")
 	look(alice, "inbox")
-	alice.Click("key.destroy web/cookies by administrator/admin")
-	await(alice, "Schedule a destruction: web/cookies", "name: web/cookies", "reason: the shop has closed")
+	alice.Click("Destroy all versions of key web/cookies")
+	await(alice, "Versions destroyed", "7 days after the request is executed", "“the shop has closed”")
 	lacks(t, alice, "As CBOR")
 	look(alice, "request")
 	alice.Click("The signed bytes")
@@ -219,8 +220,8 @@ func approvals(t *testing.T, c *rig.Cluster) {
 func log(t *testing.T, c *rig.Cluster) {
 	b := administrator(t, c, c.Nodes[2])
 	b.Click("Log")
-	await(b, "events against the signed checkpoint. It remembers", "key.suspend")
-	lacks(t, b, "barrier.done")
+	await(b, "events against the signed checkpoint. It remembers", "Suspend key/payments/api")
+	lacks(t, b, "In force on every node key/")
 	for range 9 { // trees of many shapes
 		c.Run(t, "conclave key rotate payments/cards")
 		b.Click("Log")
@@ -228,7 +229,11 @@ func log(t *testing.T, c *rig.Cluster) {
 	}
 	b.Click("Show housekeeping")
 	b.Click("Find")
-	await(b, "Your browser has checked these 50 events", "barrier.done")
+	b.Await("Your browser has checked these 50 events")
+	var events string // with the exact records, which are folded
+	if b.Eval(`document.querySelector(".events").textContent`, &events); !strings.Contains(events, "barrier.done") {
+		t.Errorf("no housekeeping among: %s", events)
+	}
 	b.Eval(`document.getElementById("until").value = "2001-01-01"`, nil) // typing a date depends on the locale
 	b.Click("Find")
 	b.Await("No event that the nodes keep fits")
@@ -306,7 +311,7 @@ func officer(t *testing.T, c *rig.Cluster) {
 		conclave grant @billing encrypt,decrypt payments --hours "mon-fri 08:00-18:00 UTC" --reason "monthly invoices"
 		conclave deny demo export payments`)
 	b := administrator(t, c, c.Nodes[0])
-	await(b, "found in a build log", "unusual traffic", "web/cookies version 1 will be destroyed in", "Your request waits for approval")
+	await(b, "found in a build log", "unusual traffic", "web/cookies version 1 will be destroyed in", "your request waits for approval")
 	look(b, "attention")
 	b.Click("releases/signing")
 	await(b, "Label team: build → platform", "It is rotated every 90 days", "BEGIN PUBLIC KEY")
@@ -343,7 +348,7 @@ func officer(t *testing.T, c *rig.Cluster) {
 	await(b, "custodian/alice", "sso/kim@example.com 1 revoked", "@billing")
 	look(b, "people")
 	b.Click("Grants of demo")
-	await(b, "monthly invoices", "deny key.export")
+	await(b, "monthly invoices", "deny export a key")
 	lacks(t, b, "kim@example.com")
 	look(b, "grants")
 

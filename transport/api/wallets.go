@@ -107,7 +107,11 @@ func (s walletsServer) SetWalletRescue(ctx context.Context, r *vaultpb.SetWallet
 // SignTransaction implements vaultpb.WalletsServer.
 func (s walletsServer) SignTransaction(ctx context.Context, r *vaultpb.SignTransactionRequest) (*vaultpb.SignTransactionReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.SignTransactionReply, error) {
-		signed, err := s.vault.Wallets.Sign(ctx, c, signingFromPB(r))
+		var signed wallet.Signed
+		err := s.vault.Access.WithReason(ctx, c, r.GetReason(), func() (err error) {
+			signed, err = s.vault.Wallets.Sign(ctx, c, signingFromPB(r))
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -141,7 +145,7 @@ func (s walletsServer) CheckTransaction(ctx context.Context, r *vaultpb.SignTran
 func (s walletsServer) WalletHistory(ctx context.Context, r *vaultpb.WalletHistoryRequest) (*vaultpb.WalletHistoryReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.WalletHistoryReply, error) {
 		name := fsm.KeyName(r.GetName())
-		page, state, err := s.vault.Record.WalletHistory(ctx, c, name, r.GetPageToken(), int(r.GetPageSize()))
+		page, state, err := s.vault.Record.WalletHistory(ctx, c, name, r.GetNewestFirst(), r.GetPageToken(), int(r.GetPageSize()))
 		if err != nil {
 			return nil, err
 		}

@@ -79,6 +79,10 @@ func (v *visit) lookAtKeys(view *clusterView) error {
 			view.Flagged = append(view.Flagged, group)
 		}
 	}
+	var err error
+	if view.SeesAllKeys, err = v.may(string(fsm.ReadKey), string(fsm.Everything)); err != nil {
+		return err
+	}
 	if may, err := v.may(string(fsm.ReadLockdowns), ""); !may {
 		return err
 	}

@@ -160,6 +160,9 @@ func (room roomView) heldOf(c *vaultpb.Ceremony) held {
 	return h
 }
 
+// noZeros writes a duration as people type it: 2h, and not 2h0m0s.
+var noZeros = strings.NewReplacer("h0m0s", "h", "m0s", "m")
+
 // rosterChange finds the flags by which a custodian's program makes the same roster.
 func (h *held) rosterChange(was, next fsm.Roster) {
 	for _, n := range next.Nodes {
@@ -176,7 +179,7 @@ func (h *held) rosterChange(was, next fsm.Roster) {
 	if within := next.RestartWithin(); within == 0 && was.RestartWithin() != 0 {
 		h.Command += " --restart-within never"
 	} else if within != was.RestartWithin() {
-		h.Command += " --restart-within " + within.String()
+		h.Command += " --restart-within " + noZeros.Replace(within.String())
 	}
 }
 

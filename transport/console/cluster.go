@@ -21,8 +21,9 @@ type clusterView struct {
 	Serving     int
 	Datacenters []datacenter
 	Network     networkView
-	Warnings    []string
-	Notices     []string
+	Outage      string // why no node uses keys, if no finding says it
+	Findings    []finding
+	NoBackup    bool // a finding says that there is none
 	Inbox       inbox
 	Ceremonies  []string // that are open
 	Dates       []deadline
@@ -30,13 +31,15 @@ type clusterView struct {
 	Missing     string // why the keys, the requests or the dates are not known
 	Flagged     []keyGroup
 	Lockdowns   []*vaultpb.Lockdown
+	SeesAllKeys bool
 	KeysMissing string // why Flagged or Lockdowns may be incomplete
 }
 
 // Calm reports whether nothing needs the visitor.
 func (c clusterView) Calm() bool {
-	items := len(c.GetAlerts()) + len(c.Warnings) + c.Inbox.Count() + len(c.Ceremonies) + len(c.Flagged) + len(c.Lockdowns)
-	return items == 0 && c.Missing+c.KeysMissing == ""
+	items := c.Inbox.Count() + len(c.Ceremonies) + len(c.Flagged) + len(c.Lockdowns)
+	serious := slices.ContainsFunc(c.Findings, func(f finding) bool { return f.Severity != notice })
+	return items == 0 && !serious && c.Serving > 0 && c.Missing+c.KeysMissing == ""
 }
 
 // networkView has what the nodes report about the links between them; texts are empty where they report nothing.
@@ -68,19 +71,19 @@ func clusterPage(v *visit) error {
 		return err
 	}
 	now := time.Now()
-	view := clusterView{StatusReply: s, Serving: serving(s), Datacenters: datacentersOf(s), Warnings: advice.Warnings(s, now), Backup: advice.BackupAge(s.GetNodes(), now)}
+	view := clusterView{StatusReply: s, Serving: serving(s), Datacenters: datacentersOf(s), Backup: advice.BackupAge(s.GetNodes(), now)}
 	view.Network = networkView{
 		RoundTrips: advice.RoundTrips(s), Cut: advice.CutLinks(s), Lease: advice.LeaseLength(s), Wait: advice.RevocationWait(s),
 		Routes: advice.Routes(s),
 	}
-	view.Notices = append(advice.Notices(s), advice.NoticeLines(notices)...)
 	if s.GetLeaderless() != "" {
-		view.Missing = "there is no leader"
+		view.Missing = "They need a leader."
 	} else if err := v.lookAhead(&view); err != nil {
 		view.Missing = message(err)
 	} else if err := v.lookAtKeys(&view); err != nil {
 		view.KeysMissing = message(err)
 	}
+	view.gather(notices, now)
 	return v.render("cluster", frame{Title: "Cluster", Section: "cluster", Live: true, Slower: s.GetKeys() / keysPerSecond}, view)
 }
 
@@ -112,7 +115,7 @@ func (v *visit) lookAhead(view *clusterView) (err error) {
 	if view.Inbox, err = v.inbox(false); err != nil {
 		return err
 	}
-	if until := view.GetAdministratorsUntil(); until != nil {
+	if until := view.GetAdministratorsUntil(); until != nil && time.Until(until.AsTime()) >= advice.WarnBefore { // else it is a finding
 		view.Dates = append(view.Dates, deadline{until, "The last administrator's certificate ends.", "conclave pki renew"})
 	}
 	if may, err := v.may(string(fsm.ReadCeremonies), ""); !may {
@@ -132,6 +135,9 @@ func (v *visit) lookAhead(view *clusterView) (err error) {
 		return err
 	}
 	for _, d := range reply.GetMaster().GetDrills() {
+		if d.GetDue().AsTime().Before(time.Now()) { // it is a finding
+			continue
+		}
 		view.Dates = append(view.Dates, deadline{d.GetDue(), "Custodian " + d.GetCustodian() + " shows the share in a drill.", "conclave ceremony drill --identity FILE"})
 	}
 	slices.SortStableFunc(view.Dates, func(a, b deadline) int { return a.At.AsTime().Compare(b.At.AsTime()) })

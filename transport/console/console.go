@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -110,7 +111,7 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,
 
-		"POST acknowledge": acknowledge,
+		"POST acknowledge": acknowledge, "GET usage": usagePage,
 	} {
 		c.handle(pattern, show)
 	}
@@ -311,5 +312,5 @@ func (v *visit) explain(err error) {
 
 // message is an error as a sentence, without the words that only name its kind.
 func message(err error) string {
-	return sentence(strings.TrimPrefix(strings.TrimPrefix(kind.Received(err).Error(), "not found: "), "invalid argument: "))
+	return sentence(plain.Text(kind.Received(err).Error()))
 }

@@ -409,14 +409,15 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 		ids[name] = kind.Metadata(err)[kind.MetaRequest]
 	}
 	harmless := must(admin.GetRequest(t.Context(), &vaultpb.GetRequestRequest{Id: ids["old"]})).GetRequest()
-	loggedIn(t, c, olga).says("asks for your approval: key.destroy old").post("request", "id", ids["old"], "do", "approve", "read", "on").says("a node does not have your key")
+	loggedIn(t, c, olga).says("Destroy all versions of key old administrator/ada asks for your approval").
+		post("request", "id", ids["old"], "do", "approve", "read", "on").says("a node does not have your key")
 
 	v, node, _ := locally(t, c, olga)
-	v.get("request?id="+ids["old"]).says("Schedule a destruction: old", "!Last use") // she may not read the key
-	loggedIn(t, c, c.Issue(fsm.RoleAuditor, "eve", time.Hour, 0)).says("waits for approval: key.destroy old").
-		get("request?id=" + ids["old"]).says("the key was deactivated")
+	v.get("request?id="+ids["old"]).says("Destroy all versions of key old", "!Last use") // she may not read the key
+	loggedIn(t, c, c.Issue(fsm.RoleAuditor, "eve", time.Hour, 0)).says("key old administrator/ada waits for approval").
+		get("request?id=" + ids["old"]).says("The key is deactivated")
 	for says, lie := range map[string]func(*vaultpb.RequestReply){
-		"name: dear":       func(r *vaultpb.RequestReply) { r.Request.Words = harmless.GetWords() },
+		"Name dear":        func(r *vaultpb.RequestReply) { r.Request.Words = harmless.GetWords() },
 		"not the request":  func(r *vaultpb.RequestReply) { r.Request.Command = harmless.GetCommand() },
 		"another request ": func(r *vaultpb.RequestReply) { r.Request = harmless },
 	} {
@@ -425,14 +426,14 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 				lie(r)
 			}
 		}
-		v.get("request?id="+ids["dear"]).says(says, "!name: old")
+		v.get("request?id="+ids["dear"]).says(says, "!Name old", "!key old")
 	}
 	node.lie = func(reply any) {
 		if r, is := reply.(*vaultpb.ListRequestsReply); is {
 			r.Items[1].Command = nil
 		}
 	}
-	v.get("requests").says("key.destroy old", "cannot read it")
+	v.get("requests").says("key old", "cannot read")
 	node.lie = nil
 	read := v.get("request?id="+ids["old"]).form("do", "approve")
 	// The script replaces the live parts, which come last, and leaves the words. A hash among those would be the node's latest, and not of what was read.
@@ -444,7 +445,7 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 	v.send(http.MethodPost, "request", with(read, []string{"read", "on"})).says("Approved byolga")
 	ada := loggedIn(t, c, c.AdminCertificate).says("waits for you to execute it")
 	ada.post("request", "id", ids["old"], "do", "execute").says("executed").get("key?name=old").says("Version 1 is destroyed.")
-	ada.post("request", "id", ids["dear"], "do", "withdraw").says("withdrawn").get("requests?all=on").says("Ended", "key.destroy dear")
+	ada.post("request", "id", ids["dear"], "do", "withdraw").says("withdrawn").get("requests?all=on").says("Ended", "key dear")
 }
 
 func TestACheckpointFromBeforeAMigrationIsNamed(t *testing.T) {
@@ -475,7 +476,7 @@ func TestTheNetworkAndSealModesAreShown(t *testing.T) {
 		}
 		return reply, err
 	})
-	v.get("").says("Between dc1 and dc2: 80ms", "n1 to n2 (no relay)", "Serving lease10s", "They would wait 12s for a lost node")
+	v.get("").says("Between dc1 and dc2: 80 milliseconds", "n1 to n2 (no relay)", "Serving lease10 seconds", "wait 12 seconds for a lost node")
 }
 
 func TestAnOlderNodeIsShownWithItsReleaseNumber(t *testing.T) {
@@ -578,6 +579,7 @@ func FuzzQueriesAreAnswered(f *testing.F) {
 			"log?before=", "log?earlier=", "log?subject=", "log?action=key.&after=", "login/callback?state=",
 			"keys?sort=", "keys?sort=owner&after=", "keys?sort=owner&after=owner:", "key?name=k&version=", "log?since=", "log?until=",
 			"log?subject=k&after=", "people?q=", "people?after=", "grants?who=", "grants?path=", "grants?after=",
+			"keys?owner=", "usage?key=", "usage?who=", "usage?outcome=", "usage?period=", "usage?after=", "usage?before=", "log?action=",
 		} {
 			if v.get(query + url.QueryEscape(value[:min(len(value), 2000)])); v.last.StatusCode >= 500 || !strings.Contains(v.body, "</html>") {
 				t.Errorf("%s: %d %s", query, v.last.StatusCode, v.body)

@@ -13,6 +13,8 @@
 //	people.go     identities                    grants.go     grants and denies                     logfilter.go the log's search
 //	change.go     what is said before the click
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
+//	findings.go   alerts and warnings, each once                                                    limits.go    a wallet's limits as bars
+//	usage.go      the usage log                 chart.go      uses and refusals over time
 //	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call
 //	pages/        the templates                 assets/       style and scripts, served as they are

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ const shownLabels = 4
 
 type keysView struct {
 	Query, State, Class, Due string
+	Owner                    string
 	States, Classes          []string
 	Keys                     []*vaultpb.Key
 	Sort                     string
@@ -56,8 +58,8 @@ func keysPage(v *visit) error {
 	}
 	q := search(view.Query)
 	q.States, q.Classes = strings.Fields(view.State), strings.Fields(view.Class)
-	view.Sort = v.get("sort")
-	q.OrderBy = view.Sort
+	view.Sort, view.Owner = v.get("sort"), v.get("owner")
+	q.OrderBy, q.Owner = view.Sort, view.Owner
 	if view.Due != "" {
 		q.DueWithin = durationpb.New(dueWithin)
 	}
@@ -69,12 +71,21 @@ func keysPage(v *visit) error {
 		} else if err != nil {
 			return err
 		}
-		view.Keys, view.Next = append(view.Keys, reply.GetItems()...), reply.GetNextPageToken()
+		owned := slices.DeleteFunc(slices.Clone(reply.GetItems()), view.ofAnother) // a node of an earlier release ignores the owner
+		view.Keys, view.Next = append(view.Keys, owned...), reply.GetNextPageToken()
 		view.Total, view.Unsorted = reply.GetTotal(), err == nil && view.Sort != "" && reply.Total == nil
+		if len(owned) < len(reply.GetItems()) {
+			view.Total = 0
+		}
 		if view.Next == "" || len(view.Keys) >= pageSize || time.Since(begun) > searchTime {
 			return v.render("keys", frame{Title: "Keys", Section: "keys"}, view)
 		}
 	}
+}
+
+func (k keysView) ofAnother(key *vaultpb.Key) bool {
+	owner := strings.TrimPrefix(strings.TrimPrefix(k.Owner, "user/"), "foreign/")
+	return owner != "" && string(fsm.WhoOf(fsm.Actor(key.GetOwner()))) != owner
 }
 
 // order is a value of ListKeysRequest.order_by, and its name in the form.
@@ -92,7 +103,7 @@ func (keysView) Orders() []order {
 
 // Address is that of the same search in an order, from a page token on.
 func (k keysView) Address(order, after string) string {
-	return to("keys", "q", k.Query, "state", k.State, "class", k.Class, "due", k.Due, "sort", order, "after", after)
+	return to("keys", "q", k.Query, "state", k.State, "class", k.Class, "owner", k.Owner, "due", k.Due, "sort", order, "after", after)
 }
 
 // heading is that of a column that sorts.

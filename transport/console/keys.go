@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
@@ -35,6 +36,7 @@ type keyView struct {
 	Uses     []use
 	Changes  []offer
 	Recent   recent
+	Chart    *chart // nil: the visitor may not read the usage logs
 	Timeline []moment
 	Earlier  string // what the timeline leaves out
 }
@@ -122,7 +124,7 @@ func keyPage(v *visit) error {
 		return err
 	}
 	for _, action := range usesOf(view.Key) {
-		u := use{Verb: action.Verb()}
+		u := use{Verb: plain.Action(string(action))}
 		if u.Yours, err = v.Explain(v.ctx(), &vaultpb.ExplainRequest{Action: string(action), Path: name}); err != nil {
 			return err
 		}
@@ -144,6 +146,9 @@ func keyPage(v *visit) error {
 	}
 	if view.Oversees {
 		view.Recent = v.recentUses(name)
+	}
+	if view.Chart, err = v.keyChart(name); err != nil {
+		return err
 	}
 	view.Timeline, view.Earlier = v.timeline(view.Key)
 	return v.render("key", frame{Title: name, Section: "keys"}, view)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -48,6 +49,35 @@ func (f logFilter) Filtered() bool { return f.All == "" || f != logFilter{All: f
 
 // Hides reports whether housekeeping is left out. Anyone who names an action gets it.
 func (f logFilter) Hides() bool { return f.All == "" && f.Action == "" }
+
+// choice is an option of a form.
+type choice struct{ Value, Label string }
+
+type choiceGroup struct {
+	Name    string
+	Choices []choice
+}
+
+// Actions are those that have events, by what they are done to. An address may name several actions, which are then one more choice.
+func (f logFilter) Actions() (all []choiceGroup) {
+	listed := f.Action == ""
+	for d := range fsm.Deeds() {
+		if !d.Writes() && d.Who != fsm.ByItself {
+			continue
+		}
+		on := d.Action.On()
+		i := slices.IndexFunc(all, func(g choiceGroup) bool { return g.Name == on })
+		if i < 0 {
+			i, all = len(all), append(all, choiceGroup{on, []choice{{on + ".", "every " + on + " event"}}})
+		}
+		all[i].Choices = append(all[i].Choices, choice{string(d.Action), plain.Action(string(d.Action))})
+		listed = listed || f.Action == string(d.Action) || f.Action == on+"."
+	}
+	if !listed {
+		all = append(all, choiceGroup{"from the address", []choice{{f.Action, plain.Actions(strings.Fields(f.Action))}}})
+	}
+	return all
+}
 
 // After is the address of the page that a token names.
 func (f logFilter) After(token string) string {

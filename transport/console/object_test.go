@@ -16,7 +16,7 @@ func TestAKMIPObjectIsMarked(t *testing.T) {
 		Attributes: []*vaultpb.ObjectAttribute{{Name: fsm.AttributeName, Type: 7, Value: []byte("<b>master")}},
 	})).GetKey().GetName()
 	v := loggedIn(t, c, c.AdminCertificate)
-	v.get("keys").says("handed out", "kmip-object").get("key?name="+key).says("handed out", "kmip-object", "<b>master", "kmip-get")
+	v.get("keys").says("handed out", "kmip-object").get("key?name="+key).says("handed out", "kmip-object", "<b>master", "Fetch the secret")
 	must(admin.DestroyObject(t.Context(), &vaultpb.ChangeObjectRequest{Key: key}))
 	v.get("key?name=" + key).says("destroyed by client")
 }

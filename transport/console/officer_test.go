@@ -20,7 +20,7 @@ import (
 
 const keyRow, eventRow = `<th scope="row"><a [^>]*>([^<]*)`, `data-field="leaf">(\d+)`
 
-var nextPage = regexp.MustCompile(`href="([^"]*)">(?:Next page|Look further|Earlier events)<`)
+var nextPage = regexp.MustCompile(`href="([^"]*)">(?:Next page|Look further|Earlier events|Earlier records)<`)
 
 // collect follows a list to its last page, and returns what the pattern's group matches.
 func (v *visitor) collect(path, pattern string) (all []string) {
@@ -132,7 +132,7 @@ func TestAnApprovedUpdateIsSignedAsGivenAndLogsItsValues(t *testing.T) {
 	_, err := admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "k", Purpose: new("receipts")})
 	id := kind.Metadata(err)[kind.MetaRequest]
 	must(olga.Decide(t.Context(), must(olga.GetRequest(t.Context(), &vaultpb.GetRequestRequest{Id: id})).GetRequest(), true, ""))
-	v := loggedIn(t, c, c.AdminCertificate).get("request?id="+id).says("purpose: receipts", "!log_values")
+	v := loggedIn(t, c, c.AdminCertificate).get("request?id="+id).says("Purpose none → receipts", "!log_values", "!Log values")
 	v.post("request", "id", id, "do", "execute").get("key?name=k").says("Purpose added: receipts")
 }
 
@@ -185,7 +185,7 @@ func TestPeopleAndGrants(t *testing.T) {
 	}
 	v.get("people?q=59").says("app-59 2 certificates").get("people?q=@web").says("1 name.", "app-58")
 	allow(t, c, &vaultpb.Grant{Who: "@web", Deny: true, Factor: true, Actions: []string{"sign"}, Path: "*"})
-	v.get("grants?who=app-58").says("2 grants", "deny key.sign", "without a second factor", "!You see your own")
+	v.get("grants?who=app-58").says("2 grants", "deny sign", "without a second factor", "!You see your own")
 
 	own := loggedIn(t, c, app).get("grants").says("1 grant ", "of/app-59", "You see your own")
 	own.get("grants?who=app-58").says("No grant").get("people").says("This page is for", "!app-58")

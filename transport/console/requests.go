@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/advice/approval"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -19,17 +19,18 @@ import (
 // inboxPages bounds what is listed: the cluster keeps fewer requests.
 const inboxPages = 20
 
-// request is one that waits for approval, or did. What it says of the command comes from the signed bytes, and not from the node's words.
+// historyPause is in seconds.
+const historyPause = 3
+
+// request is one that waits for approval, or did.
 type request struct {
 	*vaultpb.ChangeRequest
+	Brief    approval.Brief
 	Signed   warrant.Request
 	Hash     [32]byte
-	Action   fsm.Action
-	Does     string
-	Fields   []string
 	Notation string       // of the bytes, RFC 8949 §8
 	Key      string       // that it is about; empty: none
-	Current  *vaultpb.Key // that key as the node shows it; nil: there is none, or the viewer may not see it
+	KeyNow   *vaultpb.Key // that key as the node shows it; nil: there is none, or the viewer may not see it
 	Again    string       // the page on which it is repeated; empty: none
 	Yours    bool         // the visitor has asked
 	Decides  bool         // the viewer can approve it
@@ -37,55 +38,16 @@ type request struct {
 	Passkey *passkeyVerdict // nil: the viewer cannot decide it with one
 }
 
-// About tells it from others of its action, in a list.
-func (r request) About() string {
-	if r.Key != "" {
-		return r.Key
-	}
-	return fmt.Sprintf("%.80s", quote.Line(strings.Join(r.Fields[:min(3, len(r.Fields))], ", ")))
-}
-
-// headline says what is being approved.
-func (r request) headline() string {
-	if r.Key == "" {
-		return sentence(r.Does)
-	}
-	return sentence(r.Does) + ": " + r.Key
-}
-
-// term is one field of a command.
-type term struct{ Name, Value string }
-
-// Terms returns every field of the signed command.
-func (r request) Terms() (all []term) {
-	for _, field := range r.Fields {
-		name, value, _ := strings.Cut(field, ": ")
-		all = append(all, term{name, value})
-	}
-	return all
-}
-
-// Notes returns the lines that the node adds to the command.
-func (r request) Notes() []string {
-	return strings.FieldsFunc(r.GetWhy(), func(c rune) bool { return c == '\n' })
-}
-
-// Effect returns what a wallet's transfer does, in one line.
-func (r request) Effect() string { return fsm.Effect(r.Fields) }
-
 // Open reports whether it has not ended.
 func (r request) Open() bool { return r.GetState() == "waiting" || r.GetState() == "approved" }
 
 func (v *visit) requestOf(shown *vaultpb.ChangeRequest) (request, error) {
-	signed, err := client.Signed(shown)
+	b, err := approval.Read(shown, time.Now())
 	if err != nil {
 		return request{}, err
 	}
-	command, err := fsm.DecodeCommand(signed.Command)
-	if _, unknown := command.(fsm.Ignored); err != nil || unknown {
-		return request{}, kind.New(kind.Unsupported, "this program cannot read the command of request "+shown.GetId()+": take the release that the cluster runs", nil)
-	}
-	r := request{ChangeRequest: shown, Signed: signed, Hash: signed.Hash(), Action: fsm.ActionOf(command), Does: fsm.DeedOf(command).Does, Fields: fsm.Words(command)}
+	signed, command := b.Signed, b.Command
+	r := request{ChangeRequest: shown, Brief: b, Signed: signed, Hash: signed.Hash()}
 	r.Notation, _ = cbor.Diagnose(signed.Command) // it was decoded
 	r.Yours = string(fsm.WhoOf(fsm.Actor(signed.Requester))) == v.session.Who
 	r.Decides = r.GetState() == "waiting" && slices.ContainsFunc(r.GetQuorums(), func(q *vaultpb.Quorum) bool { return slices.Contains(q.GetCan(), v.session.Who) })
@@ -117,7 +79,7 @@ func (v *visit) inbox(ended bool) (inbox, error) {
 		for _, shown := range page.GetItems() {
 			switch r, err := v.requestOf(shown); {
 			case err != nil: // its own page says why
-				in.Others = append(in.Others, request{ChangeRequest: shown, Does: "this program cannot read it"})
+				in.Others = append(in.Others, request{ChangeRequest: shown, Brief: approval.Brief{Headline: approval.Unreadable}})
 			case !r.Open():
 				in.Ended = append(in.Ended, r)
 			case r.Decides:
@@ -139,7 +101,24 @@ func requestsPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	return v.render("requests", frame{Title: "Approvals", Section: "requests", Live: true}, in)
+	var forYou []*request
+	for i := range in.ForYou {
+		forYou = append(forYou, &in.ForYou[i])
+	}
+	return v.render("requests", frame{Title: "Approvals", Section: "requests", Live: true, Slower: v.reportWallets(forYou...)}, in)
+}
+
+// reportWallets adds earlier payments and limits to transfers. It returns how much later the page reloads, because the search takes time.
+func (v *visit) reportWallets(all ...*request) (slower uint64) {
+	v, cancel := v.limited(scanTime)
+	defer cancel()
+	wallets := approval.NewWallets(v)
+	for _, r := range all {
+		if wallets.Report(v.ctx(), &r.Brief); r.Brief.Wallet != "" {
+			slower = historyPause
+		}
+	}
+	return slower
 }
 
 // named is the request whose id the visitor has.
@@ -161,8 +140,8 @@ func requestPage(v *visit) error { return v.showRequest(nil) }
 
 func (v *visit) showRequest(problem error) error {
 	r, err := v.named()
-	if err == nil && r.Key != "" {
-		if r.Current, err = v.key(r.Key); kind.Of(err) == kind.Denied || kind.Of(err) == kind.NotFound {
+	if err == nil && r.Key != "" && r.Brief.Wallet == "" {
+		if r.KeyNow, err = v.key(r.Key); kind.Of(err) == kind.Denied || kind.Of(err) == kind.NotFound {
 			err = nil
 		}
 	}
@@ -172,7 +151,8 @@ func (v *visit) showRequest(problem error) error {
 	if err != nil {
 		return err
 	}
-	f := frame{Title: r.headline(), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
+	f := frame{Title: quote.Line(r.Brief.Headline), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
+	f.Slower = v.reportWallets(&r)
 	return v.render("request", f.with(problem), r)
 }
 

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -56,7 +57,7 @@ func (m moment) Update() (u update) {
 			return e.Field == words.field || (strings.HasSuffix(words.field, " ") && strings.HasPrefix(e.Field, words.field))
 		}
 		if !known {
-			u.Lines = append(u.Lines, word)
+			u.Lines = append(u.Lines, plain.Text(word))
 		} else if !slices.ContainsFunc(u.Edits, covers) {
 			u.Lines = append(u.Lines, strings.Replace(words.says, "#", updateValue(name, value), 1))
 		}
@@ -69,7 +70,7 @@ func (m moment) Detail() string {
 	if isUpdate(m.Event) || m.Event.GetAction() == string(fsm.ActionOf(fsm.CompleteBarrier{})) {
 		return ""
 	}
-	return m.Event.GetDetail()
+	return plain.Text(m.Event.GetDetail())
 }
 
 func isUpdate(e *vaultpb.Event) bool {
@@ -80,8 +81,8 @@ func updateValue(name, value string) string {
 	if at, err := time.Parse(time.RFC3339, value); err == nil {
 		return date(timestamppb.New(at))
 	}
-	if every, err := time.ParseDuration(value); err == nil && name == "rotate_every" && every%day == 0 {
-		return span(every)
+	if every, err := time.ParseDuration(value); err == nil && name == "rotate_every" {
+		return plain.Duration(every)
 	}
 	return trustDomain.ReplaceAllString(value, "")
 }

@@ -18,8 +18,9 @@ func walletsPage(v *visit) error {
 
 type walletView struct {
 	*vaultpb.WalletReply
-	Pending []request
-	Others  int // pending transfers that are not shown, because the visitor may not read them or there are too many
+	Limits, Rescue []limitBar
+	Pending        []request
+	Others         int // pending transfers that are not shown, because the visitor may not read them or there are too many
 }
 
 func walletPage(v *visit) error {
@@ -31,7 +32,7 @@ func walletPage(v *visit) error {
 		return err
 	}
 	ids := reply.GetWallet().GetPendingRequests()
-	view := walletView{WalletReply: reply}
+	view := walletView{WalletReply: reply, Limits: limitBars(reply.GetWallet()), Rescue: rescueBars(reply.GetWallet())}
 	for _, id := range ids[:min(len(ids), maxPending)] {
 		shown, err := v.GetRequest(v.ctx(), &vaultpb.GetRequestRequest{Id: id})
 		if hidden := kind.Of(err) == kind.Denied || kind.Of(err) == kind.NotFound; hidden {
@@ -43,6 +44,7 @@ func walletPage(v *visit) error {
 		if err != nil {
 			return err
 		}
+		r.Decides, r.Brief.Wallet = false, "" // short rows: this page has the wallet and its limits already
 		view.Pending = append(view.Pending, r)
 	}
 	view.Others = len(ids) - len(view.Pending)

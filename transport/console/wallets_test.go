@@ -33,16 +33,16 @@ func TestAWalletsPageHasItsLimitsAndPendingTransfers(t *testing.T) {
 		}
 	}
 	v.get("wallets").says("treasury/hot", w.GetWallet().GetAddress(), "not in a backup")
-	v.get("wallet?name=treasury/hot").says("24 hours", "17 of 20", "pays: 3 ETH to "+to, "fee at most: 0.02 ETH")
-	v.get("requests").says("pays: 3 ETH to " + to)
+	v.get("wallet?name=treasury/hot").says("24 hours", "17 of 20", "Pay 3 ETH on Ethereum to 0x1111…1111")
+	v.get("requests").says("Pay 3 ETH on Ethereum to 0x1111…1111")
 	rules := w.GetWallet().GetRules()
 	rules.Period, rules.Rescue = durationpb.New(time.Hour), "0x"+strings.Repeat("6", 40)
 	_, err := admin.SetWalletRules(t.Context(), &vaultpb.SetWalletRulesRequest{Name: "treasury/hot", Rules: rules})
-	v.get("request?id="+kind.Metadata(err)[kind.MetaRequest]).says("period changes from 24h", "rescue changes from unset")
+	v.get("request?id="+kind.Metadata(err)[kind.MetaRequest]).says("period changes from 24 hours to 1 hour", "rescue changes from unset")
 	v.get("key?name=treasury/hot").says("never rotates")
 
 	other := loggedIn(t, c, c.Issue(fsm.RoleUser, "app", time.Hour, 0)).get("wallet?name=treasury/hot").says("17 of 20", "1 not shown here")
-	if strings.Contains(other.body, to) {
+	if strings.Contains(other.body, "Pay 3") {
 		t.Error("someone who may not read a request sees its transfer")
 	}
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/approval"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -29,10 +31,22 @@ var words = template.FuncMap{
 	"join": func(all []string) string { return strings.Join(all, ", ") },
 	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
-	"lastUse": lastUse, "counted": counted, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
+	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
+
+	"plain": plain.Text, "action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
+	"pieces": approval.Pieces, "checksummed": approval.Checksummed,
+	"onChain": approval.OnChain, "heading": func(part string) string { return headings[part] },
 
 	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,
 }
+
+var headings = map[string]string{
+	"signed": approval.SignedHeading, "changes": approval.ChangesHeading,
+	"reported": approval.ReportedHeading, "requester": approval.RequesterHeading,
+}
+
+// actionName takes any, because templates have actions both as fsm.Action and as strings.
+func actionName(action any) string { return plain.Action(text(action)) }
 
 func text(value any) string { return fmt.Sprint(value) }
 
@@ -71,14 +85,6 @@ func number(n uint64) string {
 	return digits
 }
 
-// counted puts a number before a noun with a regular plural.
-func counted(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return number(uint64(n)) + " " + noun
-}
-
 // clip shortens a text for a table's cell.
 func clip(s string) string {
 	if short := fmt.Sprintf("%.40s", s); short != s {
@@ -101,6 +107,8 @@ func tone(state string) string {
 		return "good"
 	case slices.Contains([]string{"compromised", "destroy-scheduled", "destroying", "unreachable", "critical", "rejected", "aborted", "no"}, state):
 		return "bad"
+	case state == "refused" || state == "withheld":
+		return "bad"
 	case slices.Contains([]string{"suspended", "sealed", "no lease", "draining", "drained", "removing", "warning", "waiting", "sometimes"}, state):
 		return "warn"
 	}
@@ -121,6 +129,7 @@ func sentence(s string) string {
 type counsel struct{ Text, Command string }
 
 func advise(s string) counsel {
+	s = plain.Text(s)
 	if before, command, found := strings.Cut(s, ": conclave "); found && !strings.ContainsAny(command, ",;") {
 		return counsel{before + ":", "conclave " + command}
 	}

@@ -895,6 +895,7 @@ type ListKeysRequest struct {
 	// two pages may be skipped or repeated. Empty: by name, without that scan.
 	OrderBy       string   `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	Kinds         []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"` // any of these, see Key; a node of release 0.3 or earlier ignores this
+	Owner         string   `protobuf:"bytes,40,opt,name=owner,proto3" json:"owner,omitempty"` // as in grants: bob, administrator/ada; a node of release 0.3 or earlier ignores this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1004,6 +1005,13 @@ func (x *ListKeysRequest) GetKinds() []string {
 		return x.Kinds
 	}
 	return nil
+}
+
+func (x *ListKeysRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 type ListKeysReply struct {
@@ -14554,19 +14562,23 @@ type ChangeRequest struct {
 	Words  []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
 	// why it needs approval, if that is not evident from the command. Except in a list, an open request for a wallet's rules has another
 	// line for each difference from the rules in force.
-	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
-	Requester     string                 `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	Quorums       []*Quorum              `protobuf:"bytes,8,rep,name=quorums,proto3" json:"quorums,omitempty"` // all must be reached
-	Consents      []*Consent             `protobuf:"bytes,9,rep,name=consents,proto3" json:"consents,omitempty"`
-	Repeat        bool                   `protobuf:"varint,10,opt,name=repeat,proto3" json:"repeat,omitempty"` // it is executed by repeating the original command, not by ExecuteRequest
-	EndedBy       string                 `protobuf:"bytes,11,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
-	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
-	EndReason     string                 `protobuf:"bytes,13,opt,name=end_reason,json=endReason,proto3" json:"end_reason,omitempty"`
-	Epoch         uint32                 `protobuf:"varint,14,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	OpenedIndex   uint64                 `protobuf:"varint,15,opt,name=opened_index,json=openedIndex,proto3" json:"opened_index,omitempty"`
-	Command       []byte                 `protobuf:"bytes,16,opt,name=command,proto3" json:"command,omitempty"` // as encoded in the log
-	Basis         []byte                 `protobuf:"bytes,17,opt,name=basis,proto3" json:"basis,omitempty"`     // hash of the object and the rules when it was opened
+	Why         string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
+	Requester   string                 `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
+	ExpiresAt   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	Quorums     []*Quorum              `protobuf:"bytes,8,rep,name=quorums,proto3" json:"quorums,omitempty"` // all must be reached
+	Consents    []*Consent             `protobuf:"bytes,9,rep,name=consents,proto3" json:"consents,omitempty"`
+	Repeat      bool                   `protobuf:"varint,10,opt,name=repeat,proto3" json:"repeat,omitempty"` // it is executed by repeating the original command, not by ExecuteRequest
+	EndedBy     string                 `protobuf:"bytes,11,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
+	EndedAt     *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	EndReason   string                 `protobuf:"bytes,13,opt,name=end_reason,json=endReason,proto3" json:"end_reason,omitempty"`
+	Epoch       uint32                 `protobuf:"varint,14,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	OpenedIndex uint64                 `protobuf:"varint,15,opt,name=opened_index,json=openedIndex,proto3" json:"opened_index,omitempty"`
+	Command     []byte                 `protobuf:"bytes,16,opt,name=command,proto3" json:"command,omitempty"` // as encoded in the log
+	Basis       []byte                 `protobuf:"bytes,17,opt,name=basis,proto3" json:"basis,omitempty"`     // hash of the object and the rules when it was opened
+	Reason      string                 `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`   // see SignTransactionRequest; approvers do not sign it
+	// The present values of what an open request would replace, in the form of words; for a destruction, its versions and its wait. It is
+	// empty in a list, and for a command that replaces nothing.
+	Current       []string `protobuf:"bytes,41,rep,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14716,6 +14728,20 @@ func (x *ChangeRequest) GetCommand() []byte {
 func (x *ChangeRequest) GetBasis() []byte {
 	if x != nil {
 		return x.Basis
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ChangeRequest) GetCurrent() []string {
+	if x != nil {
+		return x.Current
 	}
 	return nil
 }
@@ -21013,6 +21039,7 @@ type SignTransactionRequest struct {
 	ToPath        string                 `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum: the recipient's path, if it is one of the wallet's own addresses
 	Confirmation  *Confirmation          `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
 	Withdrawals   []*Confirmation        `protobuf:"bytes,20,rep,name=withdrawals,proto3" json:"withdrawals,omitempty"`             // one for each payment of a batch, in place of confirmation
+	Reason        string                 `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`                       // shown to approvers if the transfer needs them; a request keeps its first reason. It needs feature level 3.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -21115,6 +21142,13 @@ func (x *SignTransactionRequest) GetWithdrawals() []*Confirmation {
 		return x.Withdrawals
 	}
 	return nil
+}
+
+func (x *SignTransactionRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // Confirmation is a second service's signature over a withdrawal. CheckTransaction returns the text that it covers.
@@ -21359,6 +21393,7 @@ type WalletHistoryRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	PageSize      int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	NewestFirst   bool                   `protobuf:"varint,40,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"` // archived is then on the last page; a node of release 0.3 or earlier ignores this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -21412,6 +21447,13 @@ func (x *WalletHistoryRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *WalletHistoryRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
 }
 
 type WalletHistoryReply struct {
@@ -27599,7 +27641,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\"9\n" +
 	"\rGetKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xd6\x02\n" +
+	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xec\x02\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -27615,7 +27657,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"due_within\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\tdueWithin\x12\x19\n" +
 	"\border_by\x18\x12 \x01(\tR\aorderBy\x12\x14\n" +
-	"\x05kinds\x18\x13 \x03(\tR\x05kinds\"\xa0\x01\n" +
+	"\x05kinds\x18\x13 \x03(\tR\x05kinds\x12\x14\n" +
+	"\x05owner\x18( \x01(\tR\x05owner\"\xa0\x01\n" +
 	"\rListKeysReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.conclave.vault.v1.KeyR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -28900,7 +28943,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"`\n" +
 	"\fRequestReply\x12:\n" +
 	"\arequest\x18\x01 \x01(\v2 .conclave.vault.v1.ChangeRequestR\arequest\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xad\x04\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xdf\x04\n" +
 	"\rChangeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
@@ -28921,7 +28964,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05epoch\x18\x0e \x01(\rR\x05epoch\x12!\n" +
 	"\fopened_index\x18\x0f \x01(\x04R\vopenedIndex\x12\x18\n" +
 	"\acommand\x18\x10 \x01(\fR\acommand\x12\x14\n" +
-	"\x05basis\x18\x11 \x01(\fR\x05basis\"D\n" +
+	"\x05basis\x18\x11 \x01(\fR\x05basis\x12\x16\n" +
+	"\x06reason\x18( \x01(\tR\x06reason\x12\x18\n" +
+	"\acurrent\x18) \x03(\tR\acurrent\"D\n" +
 	"\x06Quorum\x12\x14\n" +
 	"\x05needs\x18\x01 \x01(\tR\x05needs\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\tR\x04have\x12\x10\n" +
@@ -29472,7 +29517,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x1aConfirmWalletBackupRequest\x12!\n" +
 	"\fbackup_index\x18\x01 \x01(\x04R\vbackupIndex\"0\n" +
 	"\x18ConfirmWalletBackupReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xe4\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xfc\x02\n" +
 	"\x16SignTransactionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x1d\n" +
@@ -29484,7 +29529,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04path\x18\a \x01(\tR\x04path\x12\x17\n" +
 	"\ato_path\x18\b \x01(\tR\x06toPath\x12C\n" +
 	"\fconfirmation\x18\t \x01(\v2\x1f.conclave.vault.v1.ConfirmationR\fconfirmation\x12A\n" +
-	"\vwithdrawals\x18\x14 \x03(\v2\x1f.conclave.vault.v1.ConfirmationR\vwithdrawals\"\x96\x01\n" +
+	"\vwithdrawals\x18\x14 \x03(\v2\x1f.conclave.vault.v1.ConfirmationR\vwithdrawals\x12\x16\n" +
+	"\x06reason\x18( \x01(\tR\x06reason\"\x96\x01\n" +
 	"\fConfirmation\x12#\n" +
 	"\rwithdrawal_id\x18\x01 \x01(\tR\fwithdrawalId\x12\x1b\n" +
 	"\tissued_at\x18\x02 \x01(\x03R\bissuedAt\x12\x1c\n" +
@@ -29503,12 +29549,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\btransfer\x18\x03 \x03(\tR\btransfer\x123\n" +
 	"\x06limits\x18\x04 \x03(\v2\x1b.conclave.vault.v1.LimitUseR\x06limits\x12+\n" +
 	"\x11confirmation_text\x18\x05 \x01(\tR\x10confirmationText\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"f\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"\x89\x01\n" +
 	"\x14WalletHistoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\x85\x02\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12!\n" +
+	"\fnewest_first\x18( \x01(\bR\vnewestFirst\"\x85\x02\n" +
 	"\x12WalletHistoryReply\x12:\n" +
 	"\x05items\x18\x01 \x03(\v2$.conclave.vault.v1.SignedTransactionR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12<\n" +

@@ -2,6 +2,7 @@ package record
 
 import (
 	"context"
+	"slices"
 	"strconv"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -12,7 +13,7 @@ import (
 const maxSigned = 1 << 20
 
 // WalletHistory lists what a wallet has signed, for anyone who may read its key. It also returns the state in which that is all.
-func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm.KeyName, token string, size int,
+func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm.KeyName, newestFirst bool, token string, size int,
 ) (EventPage, *fsm.State, error) {
 	if _, _, err := k.plane.Key(ctx, c, name); err != nil {
 		return EventPage{}, nil, err
@@ -24,6 +25,13 @@ func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm
 	s, err := k.plane.Current(ctx) // a signature has no barrier, so this node's own state may lack it
 	if err != nil {
 		return EventPage{}, nil, err
+	}
+	if newestFirst {
+		if end := s.Tree().Size; token == "" || leaf > end {
+			leaf = end
+		}
+		page, err := k.signedBefore(ctx, s, name, leaf, size)
+		return page, s, err
 	}
 	page, err := k.eventsOf(s, EventQuery{Subject: fsm.WalletSubject(name)}, leaf, size+fsm.MaxCoinsEvents)
 	var rest []fsm.Event
@@ -38,4 +46,25 @@ func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm
 		}
 	}
 	return page, s, err
+}
+
+// signedBefore lists a wallet's transactions before a leaf, the newest first. The events with a transaction's coins precede it, so the
+// window has room for those of the previous page's last transaction, and for those of this page's first.
+func (k *Keeper) signedBefore(ctx context.Context, s *fsm.State, name fsm.KeyName, end uint64, size int) (EventPage, error) {
+	page, err := k.backwards(ctx, s, EventQuery{Subject: fsm.WalletSubject(name)}, end, size+2*fsm.MaxCoinsEvents)
+	slices.Reverse(page.Events)
+	page.Events, _ = fsm.WithCoins(page.Events)
+	slices.Reverse(page.Events)
+	more, bytes := page.Next != "", 0
+	for i, e := range page.Events {
+		cutOff := more && i == len(page.Events)-1 // its coins may be outside the window
+		if bytes += len(e.Detail); i > 0 && (bytes > maxSigned || i == size || cutOff) {
+			page.Events, page.Archived, more = page.Events[:i], fsm.Floor{}, true
+			break
+		}
+	}
+	if n := len(page.Events); more && n > 0 {
+		page.Next = strconv.FormatUint(page.Events[n-1].Leaf, 10)
+	}
+	return page, err
 }

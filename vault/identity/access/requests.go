@@ -28,6 +28,8 @@ type Request struct {
 	Quorums []Quorum
 	// Difference is that of a wallet's rules. It can be long, so lists leave it out.
 	Difference []string
+	// Current has the present values of what an open request would replace. Lists leave it out too.
+	Current []string
 }
 
 // Notes are what approvers must know beside the command, a line for each.
@@ -111,6 +113,9 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 	}
 	found := k.request(s, r)
 	found.Difference = s.Wallets().Difference(r)
+	if found.State == Waiting || found.State == Approved {
+		found.Current = current(s, found.Command)
+	}
 	return found, s.Applied(), nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
@@ -111,7 +112,7 @@ func AsApprover(e *cli.Env, c *cobra.Command, run func(cmd *cobra.Command, c *cl
 func requestIDs(ctx context.Context, c *client.Client, _ *cobra.Command, _ []string, _ string) (ids []string, _ error) {
 	reply, err := c.ListRequests(ctx, &vaultpb.ListRequestsRequest{})
 	for _, r := range reply.GetItems() {
-		ids = append(ids, cli.Described(r.GetId(), r.GetAction()))
+		ids = append(ids, cli.Described(r.GetId(), quote.Line(actOf(r))))
 	}
 	return ids, err
 }
@@ -119,72 +120,26 @@ func requestIDs(ctx context.Context, c *client.Client, _ *cobra.Command, _ []str
 func requestList(e *cli.Env) *cobra.Command {
 	var pages cli.Paging
 	q := &vaultpb.ListRequestsRequest{}
-	brief := []cli.Column{cli.At("id"), cli.At("state"), {Title: "BY", Value: cli.Who("requester")}, cli.As("expires", "expires_at"), {Title: "COMMAND", Value: func(o cli.Object) any {
-		words, _ := o.Get("words").([]any)
-		named := slices.IndexFunc(words, func(word any) bool { return strings.Contains(cli.TextOf(word), "name: ") })
-		phrase := append([]any{o.Get("action")}, words[max(named, 0):min(max(named, 0)+1, len(words))]...)
-		var texts []string
-		for _, word := range words {
-			texts = append(texts, cli.TextOf(word))
-		}
-		if effect := fsm.Effect(texts); effect != "" {
-			phrase = append(phrase, effect)
-		}
-		return cli.Phrase(phrase)
-	}}}
+	acts := map[string]string{} // of the page that is being printed
+	brief := []cli.Column{
+		cli.At("id"), cli.At("state"), {Title: "REQUEST", Value: func(o cli.Object) any { return acts[cli.TextOf(o.Get("id"))] }},
+		{Title: "BY", Value: cli.Who("requester")}, cli.As("expires", "expires_at"),
+	}
+	wide := cli.ColumnsOf("id", "state", "requester", "expires_at", "ended_by", "action", "words")
 	c := AsApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			return cli.PrintList(cmd, e, &pages, c.ListRequests, q, cli.Layout{Brief: brief, Wide: cli.ColumnsOf("id", "state", "requester", "expires_at", "ended_by", "action", "words")})
+			ask := func(ctx context.Context, q *vaultpb.ListRequestsRequest, opts ...grpc.CallOption) (*vaultpb.ListRequestsReply, error) {
+				page, err := c.ListRequests(ctx, q, opts...)
+				for _, r := range page.GetItems() {
+					acts[r.GetId()] = actOf(r)
+				}
+				return page, err
+			}
+			return cli.PrintList(cmd, e, &pages, ask, q, cli.Layout{Brief: brief, Wide: wide})
 		})
 	c.Flags().BoolVar(&q.All, "all", false, "include closed requests")
 	pages.Flags(c)
 	return c
-}
-
-// inWords is a request for people. What it says of the command comes from the signed bytes, and not from the node's words.
-func inWords(r *vaultpb.ChangeRequest) (string, error) {
-	signed, err := client.Signed(r)
-	if err != nil {
-		return "", err
-	}
-	command, err := fsm.DecodeCommand(signed.Command)
-	if _, unknown := command.(fsm.Ignored); err != nil || unknown {
-		return "", kind.New(kind.Unsupported, "this program cannot read the request's command: use the release that the cluster runs", nil)
-	}
-	var b strings.Builder
-	line := func(name, value string) {
-		if value != "" {
-			fmt.Fprintf(&b, "%-10s  %s\n", name, quote.Line(value))
-		}
-	}
-	line("request", r.GetId())
-	line("state", strings.TrimSuffix(r.GetState()+": "+r.GetEndReason(), ": "))
-	line("requester", string(fsm.WhoOf(fsm.Actor(signed.Requester))))
-	line("command", fmt.Sprintf("%s (%s)", fsm.ActionOf(command), fsm.DeedOf(command).Does))
-	for _, word := range fsm.Words(command) {
-		line("", word)
-	}
-	for note := range strings.SplitSeq(r.GetWhy(), "\n") {
-		line("note", note)
-	}
-	for _, q := range r.GetQuorums() {
-		line("needs", q.GetNeeds())
-		line("approved", strings.Join(q.GetHave(), ", "))
-		line("can", strings.Join(q.GetCan(), ", "))
-	}
-	line("expires", r.GetExpiresAt().AsTime().Format(time.RFC3339))
-	return b.String(), nil
-}
-
-func showRequest(e *cli.Env, reply *vaultpb.RequestReply, err error) error {
-	if err != nil {
-		return err
-	}
-	words, err := inWords(reply.GetRequest())
-	if err != nil {
-		return err
-	}
-	return e.PrintText(cli.Message(reply.GetRequest().ProtoReflect()).With("index", reply.GetIndex()), words)
 }
 
 func requestShow(e *cli.Env) *cobra.Command {
@@ -193,7 +148,7 @@ func requestShow(e *cli.Env) *cobra.Command {
 		Args:  cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(requestIDs))}
 	return AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
-		return showRequest(e, reply, err)
+		return showRequest(cmd.Context(), e, c, reply, err)
 	})
 }
 
@@ -219,7 +174,7 @@ func requestDecide(e *cli.Env, approve bool) *cobra.Command {
 			return kind.New(kind.NotVerified,
 				"the node returned a different request from the one you asked for: sign nothing, and tell an administrator", nil)
 		}
-		words, err := inWords(reply.GetRequest())
+		words, err := inWords(cmd.Context(), e, c, reply.GetRequest(), approve && !e.Flags.Yes && e.Person())
 		if err == nil && cmd.Flags().Changed("digest") {
 			err = signs(reply.GetRequest(), digest)
 			words += "It is for the digest that you gave.\n"
@@ -231,7 +186,7 @@ func requestDecide(e *cli.Env, approve bool) *cobra.Command {
 			return err
 		}
 		reply, err = c.Decide(cmd.Context(), reply.GetRequest(), approve, reason)
-		return showRequest(e, reply, err)
+		return showRequest(cmd.Context(), e, c, reply, err)
 	})
 }
 
@@ -272,7 +227,7 @@ wait is over.`,
 		default:
 			reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.Flags.RequestID})
 		}
-		return showRequest(e, reply, err)
+		return showRequest(cmd.Context(), e, c, reply, err)
 	})
 }
 

@@ -88,7 +88,7 @@ func (s *signFlags) request(e *cli.Env, name string) (*vaultpb.SignTransactionRe
 
 func signCommand(e *cli.Env) *cobra.Command {
 	var flags signFlags
-	var out string
+	var out, reason string
 	c := ofWallet(e, "sign", "Sign a transaction or a message that the wallet's rules allow",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			if out != "" && out != cli.StandardStream { // before anything is spent
@@ -100,6 +100,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			req.Reason = reason
 			reply, err := c.SignTransaction(cmd.Context(), req)
 			if err != nil {
 				return err
@@ -112,6 +113,7 @@ base64. For Bitcoin, --field hex prints the finished transaction. Nothing is bro
 It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. You can always run it
 again: the same transaction counts once.`
 	flags.add(c)
+	c.Flags().StringVar(&reason, "reason", "", "reason to show to approvers, if the transfer needs them")
 	c.Flags().StringVar(&out, "out", "", "output `file`, in which a PSBT is binary")
 	return c
 }

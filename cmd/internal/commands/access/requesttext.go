@@ -1,0 +1,114 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/advice/approval"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// walletTime bounds the search of a wallet's history, without which a request can still be shown.
+const walletTime = 10 * time.Second
+
+// actOf is a request in a list.
+func actOf(r *vaultpb.ChangeRequest) string {
+	b, err := approval.Read(r, time.Now())
+	if err != nil {
+		return approval.Unreadable
+	} else if b.Wallet != "" {
+		return b.Headline + " (" + b.Wallet + ")"
+	}
+	return b.Headline
+}
+
+// inWords is a request for people. If nobody will read it, it is only checked, and the node is asked nothing more.
+func inWords(ctx context.Context, e *cli.Env, c *client.Client, r *vaultpb.ChangeRequest, read bool) (string, error) {
+	b, err := approval.Read(r, e.Look().Now)
+	if err != nil || !read {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, walletTime)
+	defer cancel()
+	approval.NewWallets(c).Report(ctx, &b)
+
+	var t requestText
+	t.WriteString(quote.Line(b.Headline) + "\n")
+	t.section(approval.SignedHeading, withGroups(b.Lead))
+	var changes []approval.Fact
+	for _, change := range b.Changes {
+		changes = append(changes, approval.Fact{Name: change.Name, Value: change.Old + " -> " + change.New})
+	}
+	t.section(approval.ChangesHeading, changes)
+	t.section(approval.ReportedHeading, b.Reported)
+	t.section(approval.RequesterHeading, []approval.Fact{{Name: "reason", Value: b.Says()}})
+	t.section(b.TermsHeading(), b.Terms)
+	t.WriteString("\n")
+	t.line("request", r.GetId())
+	t.line("state", strings.TrimSuffix(r.GetState()+": "+r.GetEndReason(), ": "))
+	t.line("requester", b.Requester())
+	for _, q := range r.GetQuorums() {
+		t.line("needs", q.GetNeeds())
+		t.line("approved", strings.Join(q.GetHave(), ", "))
+		t.line("can", strings.Join(q.GetCan(), ", "))
+	}
+	t.line("expires", plain.Date(r.GetExpiresAt().AsTime()))
+	return t.String(), nil
+}
+
+// withGroups repeats each address in groups, to compare it or to read it aloud. The unbroken form is for copying.
+func withGroups(facts []approval.Fact) (all []approval.Fact) {
+	for _, f := range facts {
+		all = append(all, f)
+		for _, piece := range approval.Pieces(f.Value) {
+			if piece.Groups != nil {
+				all = append(all, approval.Fact{Name: "to compare", Value: strings.Join(piece.Groups, " ")})
+			}
+		}
+	}
+	return all
+}
+
+type requestText struct{ strings.Builder }
+
+func (t *requestText) line(name, value string) {
+	if value != "" {
+		fmt.Fprintf(t, "%-10s  %s\n", name, quote.Line(value))
+	}
+}
+
+// section indents its facts, so that no user's text can pass for a heading.
+func (t *requestText) section(heading string, facts []approval.Fact) {
+	width := 0
+	for _, f := range facts {
+		width = max(width, len(f.Name))
+	}
+	for i, f := range facts {
+		if i == 0 {
+			t.WriteString("\n" + heading + ":\n")
+		}
+		mark := " "
+		if f.Warns {
+			mark = "!"
+		}
+		fmt.Fprintf(t, "%s %-*s  %s\n", mark, width, quote.Line(f.Name), cmp.Or(quote.Line(f.Value), cli.Empty))
+	}
+}
+
+func showRequest(ctx context.Context, e *cli.Env, c *client.Client, reply *vaultpb.RequestReply, err error) error {
+	if err != nil {
+		return err
+	}
+	words, err := inWords(ctx, e, c, reply.GetRequest(), !e.Structured())
+	if err != nil {
+		return err
+	}
+	return e.PrintText(cli.Message(reply.GetRequest().ProtoReflect()).With("index", reply.GetIndex()), words)
+}

@@ -1,0 +1,237 @@
+package approval
+
+import (
+	"context"
+	"fmt"
+	"math/big"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+const (
+	// historyPages of historyPage transactions are searched for earlier payments. A node reads each one from its disk.
+	historyPages, historyPage = 2, 1000
+	// namedNew is how many new destinations of a batch are named.
+	namedNew = 5
+
+	paidBefore, limitLeft = "paid before", "limit"
+)
+
+// Client is the part of the API that Wallets calls.
+type Client interface {
+	Explain(context.Context, *vaultpb.ExplainRequest, ...grpc.CallOption) (*vaultpb.ExplainReply, error)
+	GetWallet(context.Context, *vaultpb.GetWalletRequest, ...grpc.CallOption) (*vaultpb.WalletReply, error)
+	WalletHistory(context.Context, *vaultpb.WalletHistoryRequest, ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error)
+}
+
+// Wallets adds to briefs what a node reports about their wallets. It asks once for each wallet, so it serves one page or command.
+type Wallets struct {
+	client Client
+	known  map[string]*walletReport
+}
+
+// NewWallets makes no call yet.
+func NewWallets(c Client) *Wallets { return &Wallets{c, map[string]*walletReport{}} }
+
+type walletReport struct {
+	wallet              *vaultpb.Wallet
+	history             []*vaultpb.SignedTransaction
+	partial             bool   // the wallet may have signed more than these
+	noWallet, noHistory string // why that part is not known
+}
+
+// Report adds whether the destinations of an open transfer were paid before, and what remains of its limits. If the node does not
+// tell, the brief says so.
+func (ws *Wallets) Report(ctx context.Context, b *Brief) {
+	c, pays := transferOf(b.Command)
+	if !pays || !b.open {
+		return
+	}
+	var facts []Fact
+	if len(c.Transfer.Inner) > 0 {
+		facts = append(facts, Fact{Name: paidBefore, Value: "not known for the Safe, whose payments are not in the wallet's history"})
+	}
+	if len(c.Transfer.Payments) > 0 {
+		if ws.known[b.Wallet] == nil {
+			ws.known[b.Wallet] = ws.ask(ctx, b.Wallet)
+		}
+		facts = append(facts, ws.known[b.Wallet].paid(c.Transfer)...)
+		if _, rescues := b.Command.(fsm.SignRescue); !rescues { // no limit applies to a rescue
+			facts = append(facts, ws.known[b.Wallet].limits(c)...)
+		}
+	}
+	b.Reported = slices.Insert(b.Reported, 1, facts...)
+}
+
+func (ws *Wallets) ask(ctx context.Context, name string) *walletReport {
+	why := func(err error) string { return "not known: " + plain.Text(kind.Received(err).Error()) }
+	// Trying without the right would leave a refusal in the logs.
+	may, err := ws.client.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadKey), Path: name})
+	if err == nil && !may.GetAllowed() {
+		err = kind.New(kind.Denied, "you may not read this wallet", nil)
+	}
+	var reply *vaultpb.WalletReply
+	if err == nil {
+		reply, err = ws.client.GetWallet(ctx, &vaultpb.GetWalletRequest{Name: name})
+	}
+	if err != nil {
+		return &walletReport{noWallet: why(err), noHistory: why(err)}
+	}
+	w, q := &walletReport{wallet: reply.GetWallet()}, &vaultpb.WalletHistoryRequest{Name: name, NewestFirst: true, PageSize: historyPage}
+	for range historyPages {
+		page, err := ws.client.WalletHistory(ctx, q)
+		if err != nil {
+			w.noHistory = why(err)
+			return w
+		}
+		w.history, w.partial = append(w.history, page.GetItems()...), w.partial || page.GetArchived() != nil
+		if q.PageToken = page.GetNextPageToken(); q.PageToken == "" {
+			return w
+		}
+	}
+	w.partial = true
+	return w
+}
+
+// searched says how far the search went. It holds in either order, because a node of release 0.3 lists the oldest first.
+func (w *walletReport) searched() string {
+	switch {
+	case !w.partial && len(w.history) == 0:
+		return "the wallet has signed nothing yet"
+	case !w.partial:
+		return "searched the wallet's whole history of " + plain.Count(len(w.history), "transaction")
+	case len(w.history) == 0:
+		return "the nodes keep none of the wallet's history, and the archives were not searched"
+	}
+	ends := []time.Time{w.history[0].GetTime().AsTime(), w.history[len(w.history)-1].GetTime().AsTime()}
+	slices.SortFunc(ends, time.Time.Compare)
+	return fmt.Sprintf("searched only %s, from %s to %s", plain.Count(len(w.history), "transaction"), plain.Date(ends[0]), plain.Date(ends[1]))
+}
+
+// earlier is the latest payment to an address.
+type earlier struct {
+	*vaultpb.WalletPayment
+	at time.Time
+}
+
+// paidOn has the addresses that were paid on a chain. An allowance is no payment, and neither is an amount of zero.
+func (w *walletReport) paidOn(chain uint64) map[string]earlier {
+	all := map[string]earlier{}
+	for _, t := range w.history {
+		for _, p := range t.GetPayments() {
+			if at := t.GetTime().AsTime(); t.GetChainId() == chain && !p.GetAllowance() && p.GetAmount() != "0" && at.After(all[p.GetTo()].at) {
+				all[p.GetTo()] = earlier{p, at}
+			}
+		}
+	}
+	return all
+}
+
+func (w *walletReport) paid(t fsm.Transfer) []Fact {
+	to := destinations(slices.DeleteFunc(slices.Clone(t.Payments), func(p fsm.Payment) bool { return p.Own }))
+	if len(to) == 0 {
+		return nil
+	} else if w.noHistory != "" {
+		return []Fact{{Name: paidBefore, Value: w.noHistory}}
+	}
+	paid, no := w.paidOn(t.ChainID), "no"
+	if w.partial {
+		no = "not found"
+	}
+	fresh := slices.DeleteFunc(slices.Clone(to), func(address string) bool { return paid[address].WalletPayment != nil })
+	answer := Fact{Name: paidBefore, Warns: len(fresh) > 0}
+	switch last := paid[to[0]]; {
+	case len(to) == 1 && len(fresh) == 0:
+		answer.Value = fmt.Sprintf("yes: the wallet signed %s %s to it on %s",
+			plain.Amount(last.GetAmount()), last.GetAsset(), plain.Date(last.at))
+	case len(fresh) == 0:
+		answer.Value = fmt.Sprintf("yes, all %d addresses", len(to))
+	case len(to) == 1:
+		answer.Value = fmt.Sprintf("%s (%s)", no, w.searched())
+	default:
+		answer.Value = fmt.Sprintf("%s for %d of %d addresses (%s): %s",
+			no, len(fresh), len(to), w.searched(), Checksummed(some(fresh, namedNew)))
+	}
+	return append([]Fact{answer}, lookalikes(fresh, paid)...)
+}
+
+// lookalikes warns of new addresses that a headline shows like a known one. Attackers make such addresses on purpose.
+func lookalikes(fresh []string, paid map[string]earlier) (all []Fact) {
+	known := map[string]string{}
+	for address := range paid {
+		short := strings.ToLower(Short(address))
+		known[short] = max(known[short], address)
+	}
+	for _, address := range fresh {
+		if other := known[strings.ToLower(Short(address))]; other != "" {
+			all = append(all, Fact{Name: "lookalike", Warns: true,
+				Value: Checksummed(address + " begins and ends like another address that was paid before, " + other)})
+		}
+	}
+	return all
+}
+
+// limitOf finds the limit that a payment counts against, as the wallet's rules do; nil if there is none.
+func (w *walletReport) limitOf(chain uint64, symbol string, p fsm.Payment) (found *vaultpb.LimitUse) {
+	to := p.To
+	if p.Own {
+		to = fsm.ToOwn
+	}
+	for _, l := range w.wallet.GetLimits() {
+		switch {
+		case l.GetChainId() != chain || l.GetAsset() != symbol:
+		case slices.Contains(l.GetTo(), to):
+			return l
+		case slices.Contains(l.GetTo(), fsm.ToAny) && !p.Own:
+			found = l
+		}
+	}
+	return found
+}
+
+func (w *walletReport) limits(c fsm.SignTransfer) (all []Fact) {
+	if w.noWallet != "" {
+		return []Fact{{Name: limitLeft, Value: w.noWallet}}
+	}
+	var touched []*vaultpb.LimitUse
+	sums, assets := map[*vaultpb.LimitUse]*big.Int{}, map[*vaultpb.LimitUse]fsm.Asset{}
+	for _, p := range c.Transfer.Payments {
+		a, _ := assetOf(c.Terms, p.Token)
+		l := w.limitOf(c.Transfer.ChainID, a.Symbol, p)
+		if p.Amount == "" {
+			continue
+		} else if sums[l] == nil {
+			touched, sums[l], assets[l] = append(touched, l), new(big.Int), a
+		}
+		sums[l].Add(sums[l], p.Amount.Int())
+	}
+	for _, l := range touched {
+		all = append(all, w.remains(l, inUnits(sums[l], assets[l]), assets[l]))
+	}
+	return all
+}
+
+func (w *walletReport) remains(l *vaultpb.LimitUse, amount *big.Rat, a fsm.Asset) Fact {
+	if l == nil {
+		return Fact{Name: limitLeft, Value: "the wallet's present rules have no limit that allows this", Warns: true}
+	}
+	period := plain.Duration(w.wallet.GetRules().GetPeriod().AsDuration())
+	left, limited := new(big.Rat).SetString(l.GetRemaining())
+	if !limited {
+		return Fact{Name: limitLeft, Value: fmt.Sprintf("none on the total; %s %s spent in the last %s",
+			plain.Amount(l.GetSpent()), a.Symbol, period)}
+	}
+	text := fmt.Sprintf("%s of %s %s per %s remains", plain.Amount(l.GetRemaining()), plain.Amount(l.GetPerPeriod()), a.Symbol, period)
+	if left.Sub(left, amount).Sign() < 0 {
+		return Fact{Name: limitLeft, Value: text + ", which is less than this request", Warns: true}
+	}
+	return Fact{Name: limitLeft, Value: text + ", and " + decimal(left, a) + " after this request"}
+}

@@ -1,0 +1,150 @@
+// Package plain rewrites for people what the API says for programs and logs: durations, names of actions, amounts and chains of errors.
+// Its results are only for display. Never pass it a user's own text, such as a reason or a label, because it would alter that.
+package plain
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+const day = 24 * time.Hour
+
+// Duration writes a duration exactly: "24 hours", "7 days", "1 hour 50 minutes".
+func Duration(d time.Duration) string {
+	if d > 0 && d < time.Second {
+		return measure(float64(d)/float64(time.Millisecond), "millisecond")
+	}
+	var parts []string
+	for _, unit := range []struct {
+		name          string
+		length, least time.Duration
+	}{{"day", day, 2 * day}, {"hour", time.Hour, time.Hour}, {"minute", time.Minute, time.Minute}} {
+		if d >= unit.least {
+			parts, d = append(parts, Count(int(d/unit.length), unit.name)), d%unit.length
+		}
+	}
+	if d != 0 || len(parts) == 0 {
+		parts = append(parts, measure(d.Seconds(), "second"))
+	}
+	return strings.Join(parts, " ")
+}
+
+func measure(n float64, unit string) string {
+	if n != 1 {
+		unit += "s"
+	}
+	return strconv.FormatFloat(n, 'f', -1, 64) + " " + unit
+}
+
+// Count puts a number before a noun with a regular plural.
+func Count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return Amount(strconv.Itoa(n)) + " " + noun
+}
+
+// Amount separates the thousands of the decimal number with which a text begins. It never rounds.
+func Amount(text string) string {
+	for i := len(text) - len(strings.TrimLeft(text, "0123456789")) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+// Date writes a time to the minute, in UTC like the logs.
+func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+
+// actionNames are for actions whose description in the table of actions is too long, or fits only the command and not all of its events.
+var actionNames = map[fsm.Action]string{
+	fsm.ActionActivate: "activate", fsm.ActionSuspend: "suspend", fsm.ActionResume: "resume", fsm.ActionDeactivate: "deactivate",
+	fsm.ActionRevoke: "revoke a key", "key.rotate": "rotate", "key.update": "update a key", "key.budget": "limit a key's use",
+	"key.exception": "use a key by exception", "key.lockdown": "start a lockdown", "key.set-primary": "set the primary version",
+	"key.hold": "hold a key", "key.mount": "change a mount", "key.backed-up": "wallet backed up", fsm.ReadKey: "read a key",
+	fsm.OpSignTransfer: "sign for a wallet", fsm.OpSignRescue: "sign a wallet's rescue", fsm.OpVerify: "verify a signature",
+	fsm.OpRewrap: "re-encrypt", fsm.OpIssue: "issue from a template", "barrier.done": "in force on every node",
+	"request.open": "ask for approval", "request.decide": "decide on a request", "request.end": "close a request",
+	"request.explain": "give a reason for a request", "certificate.revoke": "revoke certificates",
+}
+
+// asides begin the part of an action's description that its name leaves out.
+var asides = []string{":", ";", ", which", ", so that", ", with ", ", and ", ", wrapped", ", once", ", within", ", for ", ", to "}
+
+// Action names an action in a few words: "sign for a wallet". Any other name, such as a role's, is returned as it is.
+func Action(name string) string {
+	a := fsm.Action(name)
+	if short, has := actionNames[a]; has {
+		return short
+	}
+	does := a.Deed().Does
+	if does == "" {
+		return name
+	}
+	for _, aside := range asides {
+		does, _, _ = strings.Cut(does, aside)
+	}
+	return strings.TrimPrefix(does, "record that ")
+}
+
+// Actions names each of several actions or roles.
+func Actions(names []string) string {
+	all := make([]string, len(names))
+	for i, name := range names {
+		all[i] = Action(name)
+	}
+	return strings.Join(all, "; ")
+}
+
+// chains are rewritten in this order. An error has crossed the API as text, so only its text is left to go by.
+var chains = []struct {
+	pattern *regexp.Regexp
+	says    string
+}{
+	{regexp.MustCompile(`rpc error: code = \w+ desc = `), ""},
+	{regexp.MustCompile(`unavailable: a node is unreachable or behind, or there is no leader: `), ""},
+	{regexp.MustCompile(`: cluster: outcome unknown`), ", and the outcome is unknown"},
+	{regexp.MustCompile(`(?:node [\w.-]+: )?cluster: node is unreachable: (?:node )?([\w.-]+): (?:[^;.]|\.\S)*`), "node $1 does not answer"},
+	{regexp.MustCompile(`cluster: node is unreachable(, and the outcome is unknown)?(?:[^;.]|\.\S)*`), "a node does not answer$1"},
+	{regexp.MustCompile(`(?:connection error: desc = "|transport: )(?:[^;.]|\.\S)*`), "the connection failed"},
+	{regexp.MustCompile(`(?:dial|read|write) tcp (\S+): (?:[^;.]|\.\S)*`), "the connection to $1 failed"},
+	{regexp.MustCompile(`context (?:deadline exceeded|canceled)`), "no answer came in time"},
+	{regexp.MustCompile(`(^|: |\()(?:(?:` + prefixes + `): )+`), "$1"},
+}
+
+// prefixes only name the package or the kind of an error.
+const prefixes = `cluster|lease|hsm|fsm|journal|replica|ceremony|pki|store|usage|client|keywrap|unavailable|invalid argument|not found`
+
+var (
+	// token matches a quotation or a command, which stay as they are, or else one word or name.
+	token      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|conclave [^;)]*|[\pL\d_/@-]+(?:\.[\pL\d_/@-]+)*`)
+	goDuration = regexp.MustCompile(`^(?:(?:\d+h)?(?:\d+m)?[\d.]+s|[\d.]+[mµn]s)$`)
+)
+
+// Text rewrites a sentence of a node.
+func Text(s string) string {
+	for _, c := range chains {
+		s = c.pattern.ReplaceAllString(s, c.says)
+	}
+	return token.ReplaceAllStringFunc(s, func(word string) string {
+		if d, is := ParseDuration(word); is {
+			return Duration(d)
+		}
+		if fsm.Action(word).Deed().Does != "" {
+			return "“" + Action(word) + "”"
+		}
+		return word
+	})
+}
+
+// ParseDuration accepts only what Go itself prints for a duration.
+func ParseDuration(word string) (time.Duration, bool) {
+	if !goDuration.MatchString(word) {
+		return 0, false
+	}
+	d, err := time.ParseDuration(word)
+	return d, err == nil
+}

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// usePages of usePage records are read for one view. Usage logs can only be read forwards, and a busy node has millions of records.
+const usePages, usePage = 50, 1000
+
+// readUses counts what a query chooses, and returns the token from which the search could go on; empty if it reached the end.
+// It stops after the page that has used up its time.
+func (v *visit) readUses(q *vaultpb.ListUsesRequest, c *chart, each func(*vaultpb.Use)) (further string, _ error) {
+	q.PageSize = usePage
+	for n, begun := 0, time.Now(); n == 0 || q.GetPageToken() != "" && n < usePages && time.Since(begun) < glance; n++ {
+		page, err := v.ListUses(v.ctx(), q)
+		if err != nil {
+			return "", err
+		}
+		for _, u := range page.GetItems() {
+			if q.GetKey() != "" && u.GetKey() == "" && u.GetCount() > 0 {
+				c.misses(fmt.Sprintf("node %s has summarised uses without their keys, and those are not counted", u.GetNode()))
+			} else {
+				c.count(u)
+			}
+			each(u)
+		}
+		for _, node := range page.GetUnanswered() {
+			c.misses(fmt.Sprintf("uses of node %s are missing: %s", node.GetNode(), node.GetError()))
+		}
+		q.PageToken = page.GetNextPageToken()
+	}
+	c.Unread = q.GetPageToken() != ""
+	return q.GetPageToken(), nil
+}
+
+func periodOf(value string) (period, error) {
+	i := slices.IndexFunc(periods, func(p period) bool { return p.Value == value })
+	if i < 0 {
+		return period{}, kind.New(kind.InvalidArgument, "there is no such period: choose one in the form", nil)
+	}
+	return periods[i], nil
+}
+
+// keyChart returns nil for a visitor who may not read the usage logs. The key's page does without it if they cannot be read.
+func (v *visit) keyChart(name string) (*chart, error) {
+	if may, err := v.may(string(fsm.ReadUses), ""); !may {
+		return nil, err
+	}
+	v, cancel := v.limited(2 * glance)
+	defer cancel()
+	week, err := periodOf("7d")
+	if err != nil {
+		return nil, err
+	}
+	c := newChart(week, time.Now())
+	if _, err := v.readUses(&vaultpb.ListUsesRequest{Key: name, Since: timestamppb.New(c.since)}, c, func(*vaultpb.Use) {}); err != nil {
+		c.Unread = true
+		c.misses(message(err))
+	}
+	return c, nil
+}
+
+type usageView struct {
+	Key, Who, Outcome, Period string
+	Chart                     *chart // nil on the pages after the first, which would count only a part
+	Missing                   []string
+	Uses                      []*vaultpb.Use // the newest first
+	Earlier, Later            string         // addresses; empty: there is no such page
+}
+
+// Periods are the choices of the form.
+func (usageView) Periods() []period { return periods }
+
+// Outcomes are the choices of the form.
+func (usageView) Outcomes() []choice {
+	return []choice{{"", "any"}, {"done", "done"}, {"refused", "refused"}, {"not-verified", "not verified"}, {"withheld", "withheld"}}
+}
+
+// address is that of the same search, from a page token on and before a time in Unix nanoseconds.
+func (u usageView) address(after, before string) string {
+	return to("usage", "key", u.Key, "who", u.Who, "outcome", u.Outcome, "period", u.Period, "after", after, "before", before)
+}
+
+func usagePage(v *visit) error {
+	if err := v.demand(string(fsm.ReadUses), "administrators, auditors, and anyone with a grant to read the usage logs"); err != nil {
+		return err
+	}
+	view := usageView{Key: v.get("key"), Who: v.get("who"), Outcome: v.get("outcome"), Period: cmp.Or(v.get("period"), "24h")}
+	err := v.findUses(&view)
+	if err != nil && kind.Of(err) != kind.InvalidArgument && kind.Of(err) != kind.NotFound {
+		return err
+	}
+	return v.render("usage", frame{Title: "Usage log", Section: "usage"}.with(err), view)
+}
+
+func (v *visit) findUses(view *usageView) error {
+	p, err := periodOf(view.Period)
+	if err != nil {
+		return err
+	}
+	c, after := newChart(p, time.Now()), v.get("after")
+	q := &vaultpb.ListUsesRequest{Key: view.Key, Actor: view.Who, Since: timestamppb.New(c.since), PageToken: after}
+	if view.Outcome != "" {
+		q.Outcomes = []string{view.Outcome}
+	}
+	if before, err := strconv.ParseInt(v.get("before"), 10, 64); err == nil {
+		q.Until = timestamppb.New(time.Unix(0, before))
+	}
+	var found []*vaultpb.Use
+	further, err := v.readUses(q, c, func(u *vaultpb.Use) {
+		if q.Until == nil || u.GetTime().AsTime().Before(q.GetUntil().AsTime()) { // a summary is also chosen by the time of its first use
+			found = append(found, u)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortStableFunc(found, func(a, b *vaultpb.Use) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
+	first := max(0, len(found)-pageSize)
+	for first > 0 && found[first-1].GetTime().AsTime().Equal(found[first].GetTime().AsTime()) { // the next page ends before this time
+		first--
+	}
+	if first > 0 {
+		view.Earlier = view.address(after, text(found[first].GetTime().AsTime().UnixNano()))
+	}
+	if further != "" {
+		view.Later = view.address(further, v.get("before"))
+	}
+	view.Uses = found[first:]
+	slices.Reverse(view.Uses)
+	if after == "" && q.Until == nil {
+		view.Chart = c
+	} else {
+		view.Missing = c.Missing
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// current returns the present values of what a command would change, in the form of fsm.Words. Approvers compare them with the signed
+// command, and need no right to read the object. It is nil for a command that replaces nothing.
+func current(s *fsm.State, command fsm.Command) []string {
+	k := s.KeyRecord(fsm.KeyOf(command))
+	if fsm.KeyOf(command) != "" && (k == nil || k.Destroyed()) {
+		return nil
+	}
+	switch c := command.(type) {
+	case fsm.ChangeKey:
+		if c.Action == fsm.ActionDestroy {
+			return destruction(s, k, c)
+		}
+	case fsm.UpdateKey:
+		return fsm.Words(beforeUpdate(k, c))
+	case fsm.SetKeyClass:
+		return fsm.Words(fsm.SetKeyClass{Name: k.Name, Class: k.Class})
+	case fsm.SetBudget:
+		return fsm.Words(fsm.SetBudget{Name: k.Name, Limit: s.Ledger().Limit(k)})
+	case fsm.UpdateClass:
+		if class, found := s.Classes().Get(c.Class.Name); found {
+			class.CreatedAt, class.Revision = c.Class.CreatedAt, c.Class.Revision // the cluster sets them
+			return fsm.Words(fsm.UpdateClass{Class: class, Revision: c.Revision})
+		}
+	case fsm.RequireApproval:
+		rule := s.Approvals().Rule(c.Rule.Operation)
+		rule.Operation = c.Rule.Operation
+		return fsm.Words(fsm.RequireApproval{Rule: rule})
+	case fsm.SetTemplate:
+		for _, was := range s.Issuers().Of(c.Key).Templates {
+			if was.Name == c.Template.Name {
+				was.Revision = c.Template.Revision
+				return fsm.Words(fsm.SetTemplate{Key: c.Key, Template: was})
+			}
+		}
+	case fsm.SetIssuer:
+		restate(&c.URL, s.Issuers().Of(c.Key).URL)
+		return fsm.Words(c)
+	}
+	return nil
+}
+
+// destruction has the versions that would be destroyed, and the wait.
+func destruction(s *fsm.State, k *fsm.Key, c fsm.ChangeKey) (all []string) {
+	for _, v := range k.Versions {
+		unconfirmed := v.State == fsm.StateDestroyScheduled && v.DestroyAt.IsZero()
+		if (c.Version == 0 || c.Version == v.Version) && (unconfirmed || v.State != fsm.StateDestroyScheduled && v.State.Accepts(c.Action)) {
+			all = append(all, fmt.Sprintf("version: %d", v.Version))
+		}
+	}
+	class, _ := s.Classes().Get(k.Class)
+	return append(all, fmt.Sprintf("after: %s", cmp.Or(c.After, class.MinDestroyWait)))
+}
+
+// beforeUpdate is the update with the key's present value in each field that it replaces. Labels that the key lacks are left out.
+func beforeUpdate(k *fsm.Key, c fsm.UpdateKey) fsm.UpdateKey {
+	touched := slices.Clone(c.RemoveLabels)
+	for _, l := range c.SetLabels {
+		touched = append(touched, l.Name)
+	}
+	c.RemoveLabels = nil
+	c.SetLabels = slices.DeleteFunc(slices.Clone(k.Labels), func(l fsm.Label) bool { return !slices.Contains(touched, l.Name) })
+	version, _ := k.Version(cmp.Or(c.Version, k.Primary))
+	dates := cmp.Or(version.Dates, &fsm.Dates{})
+	restate(&c.Description, k.Meta().Description)
+	restate(&c.Purpose, k.Meta().Purpose)
+	restate(&c.Owner, k.Owner)
+	restate(&c.ActivateAt, dates.ActivateAt)
+	restate(&c.DeactivateAt, dates.DeactivateAt)
+	restate(&c.RotateEvery, k.RotateEvery)
+	if c.Primary != 0 {
+		c.Primary = k.Primary
+	}
+	c.NeverExportable = c.NeverExportable && k.NeverExportable
+	return c
+}
+
+func restate[T any](field **T, present T) { // any: fields of every type are replaced alike
+	if *field != nil {
+		*field = &present
+	}
+}
