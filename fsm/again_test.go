@@ -230,6 +230,10 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			id, _ := l.restored.token(fsm.RoleUser)
 			c = fsm.RevokeToken{ID: id}
 		}
+		if _, tang := c.(fsm.SetTangNetworks); tang {
+			l.restored = withTangMachine(t, "10.1.0.0/16", "10.2.0.0/16")
+			l.restored.raiseTo(3)
+		}
 		if _, object := c.(fsm.DestroyObject); object {
 			l.restored = clusterAtLevel2(t)
 			l.restored.must(newObject("o"))
@@ -250,6 +254,7 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 // takenAgain has an example of each command that takes something away from the cluster of afterBackup, with a class mine and the authority corp.
 var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
+	fsm.ActionSetNetworks:   fsm.SetTangNetworks{Name: "tang/db1", Networks: []string{"10.1.0.0/16"}},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 

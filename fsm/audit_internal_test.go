@@ -11,7 +11,7 @@ import (
 var loosen = []Action{"key.set-class", "class.update", "class.delete"}
 
 // barrierless are commands whose keys nobody used before, or that only tell what is done with one.
-var barrierless = []Action{ActionCreateObject,
+var barrierless = []Action{ActionCreateObject, ActionImportObject,
 	"key.count-refusal", // a stop is acknowledged to nobody, and every replica decides each later signature
 	"key.create", "key.import", "key.import-public", "key.export", "key.exception", "key.approved-use", "key.set-template"}
 

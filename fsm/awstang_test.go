@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +119,41 @@ func TestTangKeysServeNothingElse(t *testing.T) {
 			if p := s.m.State().Permit(d.Action, k, k.PrimaryVersion(), ""); p.Allowed != (d.Action == only[name]) {
 				t.Errorf("%s with %s: %+v", d.Action, name, p)
 			}
+		}
+	}
+}
+
+func withTangMachine(t *testing.T, networks ...string) *stage {
+	s := clusterAtLevel2(t)
+	device := node("n1").Device
+	device.Algorithms = []string{"ecdh-p256", "ecdsa-p256"}
+	s.must(fsm.DescribeDevice{Node: "n1", Device: device})
+	s.must(tangKey("tang/db1", "ecdh-p256", networks...))
+	s.must(tangKey("tang/db1/advertisement", "ecdsa-p256", networks...))
+	return s
+}
+
+func TestTangNetworksChangeAndARestoreKeepsThemRemoved(t *testing.T) {
+	const a, b, c = "10.1.0.0/16", "10.2.0.0/16", "10.3.0.0/16"
+	s := withTangMachine(t, a, b)
+	set := func(networks ...string) fsm.SetTangNetworks { return fsm.SetTangNetworks{Name: "tang/db1", Networks: networks} }
+	s.turnsDown(set(a), fsm.CodeUnsupported, "feature level 3")
+	s.raiseTo(3)
+	s.turnsDown(set(), fsm.CodeInvalid, "1 to 16")
+	s.turnsDown(fsm.SetTangNetworks{Name: "tang/db1/advertisement", Networks: []string{a}}, fsm.CodeInvalid, "not a machine's")
+	backup := snapshot(t, s.m.State())
+	for _, test := range []struct {
+		networks []string
+		restored string
+		held     bool
+	}{{[]string{a}, a, false}, {[]string{a, b, c}, a + b, false}, {[]string{c}, a + b, true}} {
+		if r := s.must(set(test.networks...)); r.Barrier == 0 || !slices.Equal(s.key("tang/db1/advertisement").Tang.Networks, test.networks) {
+			t.Errorf("%v: %+v", test.networks, r)
+		}
+		m := restored(t, backup)
+		taken, _ := m.TakeAgain(s.index+1, fsm.Entry{Command: set(test.networks...), Actor: "ada", Time: s.clock}, s.clock)
+		if got := strings.Join(m.Publish().KeyRecord("tang/db1").Tang.Networks, ""); got != test.restored || (taken.Held != "") != test.held {
+			t.Errorf("%v: %s after a restore, %+v", test.networks, got, taken)
 		}
 	}
 }

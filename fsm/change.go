@@ -62,7 +62,7 @@ func (c ChangeKey) apply(x *execution) error {
 		}
 	}
 	fit, err := fitting(k, c)
-	if err != nil {
+	if err = cmp.Or(err, c.checkObject(x, k)); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -149,13 +149,14 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 			continue
 		}
 		to, _ := targetOf(c, v)
-		k.Versions[i] = changed(v, c, to, x.index, x.state.now)
+		k.Versions[i] = c.revived(x, &k, changed(v, c, to, x.index, x.state.now))
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.Primary = v.Version
 		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
-			From: v.State.String(), To: to.String(), Reason: c.Reason, Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail(),
+			From: v.State.String(), To: k.Versions[i].State.String(), Reason: c.Reason,
+			Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail(),
 		})
 	}
 	earlier := c.Action == ActionResume && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Suspended().Index != 0 }) // it may have put the date off

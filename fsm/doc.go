@@ -19,8 +19,8 @@
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, revocation
 //	kinds of key           keykind, keykindrefusals
 //	Vault's API            derivation, mount, childtoken
-//	KMIP                   object, objectcommands, objectclients
-//	AWS's APIs and Tang    awscredential, tang
+//	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
+//	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, tombstone
 //	classes                classes, classcommands, classorder, classvalid
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch

@@ -194,7 +194,7 @@ var keyKinds = [...]KeyKind{
 	// A database needs its object for as long as it has data. Only the client creates objects, so no file describes them.
 	{
 		Name: "kmip-object", Noun: "a KMIP object", Marks: Marks{Object: true},
-		Uses: []Action{OpFetch}, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject},
+		Uses: []Action{OpFetch}, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject, ActionRenameObject},
 		Protocols:  ProtocolVault,
 		NotRotated: "it is a KMIP object, which only its client replaces",
 		CreatedBy:  "it is a KMIP object, which only its client creates: remove it from the file",
@@ -205,7 +205,7 @@ var keyKinds = [...]KeyKind{
 	},
 	{
 		Name: "tang", Noun: "a machine's Tang key", Marks: Marks{Tang: true},
-		Uses: []Action{OpTangRecover}, Protocols: ProtocolVault,
+		Uses: []Action{OpTangRecover}, Commands: []Action{ActionSetNetworks}, Protocols: ProtocolVault,
 		Rotation: RotatesByTime, ClassPeriods: true,
 		Described: true, CreatedBy: createdByTang, NoSuccessor: noTangSuccessor,
 		Remedies: []Remedy{

@@ -19,6 +19,9 @@ const (
 	ActionUpdateObject  Action = "key.kmip-update"
 	ActionDestroyObject Action = "key.kmip-destroy"
 	ActionRestoreObject Action = "key.kmip-restore"
+	ActionImportObject  Action = "key.kmip-import"
+	ActionRenameObject  Action = "key.kmip-rename"
+	ActionSetFolder     Action = "key.kmip-folder"
 )
 
 // ObjectAlgorithm is that of the key that protects an object.
@@ -76,6 +79,11 @@ type Object struct {
 	Revision    uint64 `cbor:"11,keyasint,omitempty"` // index of the last change of this record
 	Replaces    KeyID  `cbor:"12,keyasint,omitempty"`
 	ReplacedBy  KeyID  `cbor:"13,keyasint,omitempty"`
+	Hidden      bool   `cbor:"30,keyasint,omitempty" level:"3"` // DestroyedAt is an officer's doing
+
+	// Identifier and InitialAt are those that an imported object had on its former server: see ImportObject.
+	Identifier string `cbor:"31,keyasint,omitempty" level:"3"`
+	InitialAt  Time   `cbor:"32,keyasint,omitempty" level:"3"`
 }
 
 // Attribute is one instance of an attribute that a client has set. Only transport/kmip interprets it.
@@ -124,7 +132,7 @@ func validAttributes(all []Attribute) error {
 	return nil
 }
 
-// ObjectState is the state of an object as its clients see it at a time. The key's version is active from the beginning, because some
+// ObjectState is an object's own state at a time; clients see ShownState. The key's version is active from the beginning, because some
 // databases never activate their keys, and only an active version can be suspended.
 func (k *Key) ObjectState(now Time) KeyState {
 	v, o := k.PrimaryVersion(), k.Object
@@ -140,6 +148,29 @@ func (k *Key) ObjectState(now Time) KeyState {
 		return StateDeactivated
 	}
 	return StateActive
+}
+
+// ShownState is the state that clients see. KMIP has no suspended state, and a database that polls must not see Active for an object
+// that it can no longer fetch. So an active object shows as deactivated while it is suspended, locked down or held.
+func (s *State) ShownState(k *Key, now Time) KeyState {
+	state := k.ObjectState(now)
+	if state == StateActive && s.objectStopped(k) {
+		return StateDeactivated
+	}
+	return state
+}
+
+func (s *State) objectStopped(k *Key) bool {
+	return k.stopped() || s.cluster.Lockdown(k) != nil || s.cluster.Hold.Holds(k)
+}
+
+// Advise returns the message of a Permission for a caller. It leaves out the advice to rotate if the key is an object, which cannot be
+// rotated. Permit keeps that advice, because its messages are also the results of log entries.
+func (k *Key) Advise(message string) string {
+	if rest, advised := strings.CutSuffix(message, remedy(StateSuspended)); advised && k.Object != nil {
+		return rest + "an officer can resume it (conclave key resume)"
+	}
+	return message
 }
 
 func (a attempt) ifDestroyedByClient(Permission) Permission {
@@ -164,12 +195,20 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
+// located reports whether Locate returns the key: it is an object that is not hidden, destroyed, or scheduled for destruction.
+func (k *Key) located() bool {
+	return k.Object != nil && k.Object.DestroyedAt.IsZero() && k.hasMaterial() && !k.PrimaryVersion().State.Doomed()
+}
+
 // indexObject adds a key's entries to the index, or with a negative number removes them.
 func (k *Key) indexObject(s *State, by int) {
-	if k.Object == nil || !k.Object.DestroyedAt.IsZero() || !k.hasMaterial() {
+	if !k.located() {
 		return
 	}
 	terms := []string{everyObject}
+	if k.Object.Identifier != "" {
+		terms = append(terms, identifierTerm(k.Object.Identifier))
+	}
 	for _, a := range k.Object.Attributes {
 		if a.indexed() {
 			terms = append(terms, a.term())
@@ -186,7 +225,7 @@ func (k *Key) indexObject(s *State, by int) {
 
 // ObjectFilter chooses objects. A field that is zero chooses all.
 type ObjectFilter struct {
-	ID              KeyID
+	ID              KeyID // see Key.ObjectIdentifier
 	Type            ObjectType
 	Algorithm, Bits uint32
 	UsageMask       uint32 // all of these bits
@@ -195,12 +234,12 @@ type ObjectFilter struct {
 	Attributes      []Attribute // each of these values, at any index
 }
 
-func (f ObjectFilter) matches(k *Key, now Time) bool {
-	o := k.Object
+func (f ObjectFilter) matches(s *State, k *Key, now Time) bool {
+	o, created, id := k.Object, k.ObjectInitialDate(), KeyID(k.ObjectIdentifier())
 	lacks := func(want Attribute) bool { return !slices.ContainsFunc(o.Attributes, want.sameValue) }
-	return unsetOr(f.ID, k.ID) && unsetOr(f.Type, o.Type) && unsetOr(f.Algorithm, o.Algorithm) && unsetOr(f.Bits, o.Bits) &&
-		o.UsageMask&f.UsageMask == f.UsageMask && (f.State == StateUnknown || f.State == k.ObjectState(now)) &&
-		!k.CreatedAt.Before(f.From) && (f.Until.IsZero() || !k.CreatedAt.After(f.Until)) && !slices.ContainsFunc(f.Attributes, lacks)
+	return unsetOr(f.ID, id) && unsetOr(f.Type, o.Type) && unsetOr(f.Algorithm, o.Algorithm) && unsetOr(f.Bits, o.Bits) &&
+		o.UsageMask&f.UsageMask == f.UsageMask && (f.State == StateUnknown || f.State == s.ShownState(k, now)) &&
+		!created.Before(f.From) && (f.Until.IsZero() || !created.After(f.Until)) && !slices.ContainsFunc(f.Attributes, lacks)
 }
 
 func unsetOr[T comparable](want, have T) bool {
@@ -218,7 +257,7 @@ func (f ObjectFilter) term() string {
 	return everyObject
 }
 
-// Objects lists by name the objects at or below a path that a filter chooses at a time, without those that were destroyed.
+// Objects lists by name the objects at or below a path that a filter chooses at a time, as far as Locate returns them.
 // With a name or a group in the filter, it looks only at the objects that have it. The records must not be modified.
 func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 	prefix := f.term() + string(folder)
@@ -226,7 +265,7 @@ func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 		if !strings.HasPrefix(entry, prefix) {
 			return false
 		}
-		if folder.Contains(Scope(k.Name)) && f.matches(k, now) {
+		if folder.Contains(Scope(k.Name)) && f.matches(s, k, now) {
 			found = append(found, k)
 		}
 		return true

@@ -15,7 +15,9 @@ type CreateObject struct {
 	Object   Object   `cbor:"4,keyasint,omitzero"`
 }
 
-func (c CreateObject) key() KeyName { return KeyName(c.Folder + "/" + string(c.ID)) }
+func (c CreateObject) key() KeyName {
+	return KeyName(c.Folder + "/" + cmp.Or(c.Object.Identifier, string(c.ID)))
+}
 
 func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, ClassStandard }
 
@@ -23,7 +25,7 @@ func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, Cl
 func (c CreateObject) dated() bool { return !c.Object.DeactivateAt.IsZero() }
 
 func (c CreateObject) apply(x *execution) error {
-	if err := c.check(x, ClassStandard); err != nil {
+	if err := cmp.Or(c.check(x, ClassStandard), x.keepNamesUnique(c.key(), c.Object.Attributes, nil)); err != nil {
 		return err
 	}
 	c.add(x, Key{Class: ClassStandard})
@@ -37,6 +39,8 @@ func (c CreateObject) check(x *execution, class string) error {
 		return invalid("only symmetric keys and secret data can be stored, not objects of type %d", o.Type)
 	case c.Material.Exportable:
 		return invalid("the key that protects an object cannot be exportable")
+	case (o.Identifier != "" || !o.InitialAt.IsZero()) && x.deed.Action != ActionImportObject:
+		return invalid("only an imported object brings its identifier and its initial date")
 	}
 	return cmp.Or(
 		validSize("the encrypted secret", o.Sealed, 1, MaxObjectBytes+sealedOverhead), validSize("the digest", o.Digest, 0, hashSize),
@@ -55,7 +59,7 @@ func validObjectDates(dates ...Time) error {
 func (c CreateObject) add(x *execution, replaced Key) {
 	o := c.Object
 	o.DestroyedAt, o.ChangedAt, o.Revision, o.Replaces, o.ReplacedBy = 0, x.state.now, x.index, replaced.ID, ""
-	o.Attributes = nilIfEmpty(o.Attributes)
+	o.Attributes, o.Hidden = nilIfEmpty(o.Attributes), false
 	k := Key{
 		ID: c.ID, Name: c.key(), Algorithm: ObjectAlgorithm, Class: replaced.Class, Owner: shared(x.entry.Actor), CreatedAt: x.state.now,
 		Labels:     sortedLabels(slices.DeleteFunc(slices.Clone(replaced.Labels), func(l Label) bool { return l.Name == UsersLabel })),
@@ -107,6 +111,8 @@ func (x *execution) findVisible(name KeyName, revision uint64) (Key, error) {
 	switch {
 	case err != nil:
 		return k, err
+	case k.Object.Hidden:
+		return k, refuse(CodeNotFound, "object %s was hidden by an officer at %s", name, stamp(k.Object.DestroyedAt))
 	case !k.Object.DestroyedAt.IsZero():
 		return k, refuse(CodeNotFound, "object %s was destroyed by a client at %s", name, stamp(k.Object.DestroyedAt))
 	case revision != 0 && revision != k.Object.Revision:
@@ -147,10 +153,15 @@ func (c RekeyObject) apply(x *execution) error {
 		return err
 	case c.Next.Folder != c.Name.Folder():
 		return invalid("a replacement belongs in the folder of the object that it replaces")
-	case old.stopped() || x.state.cluster.Lockdown(&old) != nil || x.state.cluster.Hold.Holds(&old): // else its name would work again
+	case x.state.objectStopped(&old): // else its name would work again
 		return refuse(CodeState, "object %s is suspended or held, and cannot be replaced until an officer lifts that", c.Name)
 	}
-	if err := cmp.Or(c.Next.check(x, old.Class), x.demand(old.Class, ActionOf(RotateKey{}))); err != nil {
+	var had []Attribute
+	if old.located() {
+		had = old.Object.Attributes
+	}
+	unique := x.keepNamesUnique(old.Name, c.Next.Object.Attributes, had)
+	if err := cmp.Or(c.Next.check(x, old.Class), unique, x.demand(old.Class, ActionOf(RotateKey{}))); err != nil {
 		return err
 	}
 	if err := x.restrictAll(); err != nil { // it changes two keys
@@ -195,6 +206,9 @@ func (c UpdateObject) apply(x *execution) error {
 	case c.DeactivateAt != was.DeactivateAt && state != StatePreActive && state != StateActive:
 		return refuse(CodeState, "object %s is %s: its deactivation date cannot be changed", c.Name, state)
 	}
+	if err := x.keepNamesUnique(k.Name, c.Attributes, was.Attributes); err != nil {
+		return err
+	}
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
@@ -234,9 +248,19 @@ func (o Object) changes(was Object) string {
 // DestroyObject hides an object from clients. Its material stays until the key is destroyed, because old backups of a database may need it.
 type DestroyObject struct {
 	Name KeyName `cbor:"1,keyasint,omitempty"`
+	// Hide is an officer's form of the command, which also applies to an active object.
+	Hide   bool   `cbor:"2,keyasint,omitempty" level:"3"`
+	Reason string `cbor:"3,keyasint,omitempty" level:"3"`
 }
 
 func (c DestroyObject) key() KeyName { return c.Name }
+
+// concerns: hiding stops an object that is in use, as a suspension does.
+func (c DestroyObject) concerns(_ *State, r *Resource) {
+	if c.Hide {
+		r.Also = []Action{ActionSuspend}
+	}
+}
 
 func (c DestroyObject) apply(x *execution) error {
 	k, err := x.findVisible(c.Name, 0)
@@ -244,15 +268,18 @@ func (c DestroyObject) apply(x *execution) error {
 		return err
 	}
 	state := k.ObjectState(x.state.now)
-	if state == StateActive && !x.alone { // KMIP 1.4 §4.21
+	if state == StateActive && !x.alone && !c.Hide { // KMIP 1.4 §4.21
 		return refuse(CodeState, "object %s is active: revoke it before you destroy it", c.Name)
+	}
+	if err := ValidReason(c.Reason); err != nil {
+		return err
 	}
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
 	o := *k.Object
-	o.DestroyedAt = x.state.now
-	k.putObject(x, o, Event{Detail: "object_state=" + state.String() + " material=kept"})
+	o.DestroyedAt, o.Hidden = x.state.now, c.Hide
+	k.putObject(x, o, Event{Reason: c.Reason, Detail: "object_state=" + state.String() + " material=kept"})
 	return nil
 }
 
@@ -279,14 +306,17 @@ func (c RestoreObject) apply(x *execution) error {
 	if k.Object.DestroyedAt.IsZero() {
 		return refuse(CodeState, "object %s was not destroyed by a client, so there is nothing to restore", c.Name)
 	}
-	if err := cmp.Or(ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {
+	if !k.PrimaryVersion().State.Doomed() { // else cancelling the destruction asks
+		err = x.keepNamesUnique(k.Name, k.Object.Attributes, nil)
+	}
+	if err := cmp.Or(err, ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
 	o := *k.Object
-	o.DestroyedAt = 0
+	o.DestroyedAt, o.Hidden = 0, false
 	k.putObject(x, o, Event{Reason: c.Reason})
 	return nil
 }

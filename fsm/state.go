@@ -77,6 +77,8 @@ type State struct {
 
 	mounts sorted[string, *Mount]
 
+	uniqueFolders sorted[string, *uniqueFolder]
+
 	misuses sorted[string, *Misuse]
 	decoys  sorted[KeyName, *decoy]
 
@@ -130,6 +132,8 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(59, func(s *State) *sorted[string, *listed] { return &s.listed }, func(l *listed) string { return l.ID }, nil),
 		table(32, func(s *State) *sorted[string, *Taint] { return &s.lostTaints }, func(t *Taint) string { return string(t.Hash) }, nil),
 		table(45, func(s *State) *sorted[string, *Mount] { return &s.mounts }, func(m *Mount) string { return m.Folder }, nil),
+		table(72, func(s *State) *sorted[string, *uniqueFolder] { return &s.uniqueFolders },
+			func(f *uniqueFolder) string { return f.Folder }, nil),
 		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).Slot, nil),
 		table(65, func(s *State) *sorted[KeyName, *decoy] { return &s.decoys }, func(d *decoy) KeyName { return d.Key }, nil),
 	}

@@ -2,7 +2,7 @@ package fsm
 
 import "strings"
 
-// Tang marks one of the two keys with which a machine unlocks its disks. It is fixed when the key is made. The protocol has no
+// Tang marks one of the two keys with which a machine unlocks its disks. Only its networks can change. The protocol has no
 // login, and anyone in the networks can have the key multiply any point, so such a key serves nothing else.
 type Tang struct {
 	// Networks are those that get an answer, in CIDR notation. Replicas do not parse them: see CreateToken.check.
@@ -34,16 +34,21 @@ func (c CreateKey) checkTang(from origin) error {
 	if signs {
 		algorithm = tangSignerAlgorithm
 	}
-	switch n := len(c.Tang.Networks); {
+	switch {
 	case !inFolder || strings.Contains(machine, "/") || c.Algorithm != algorithm || c.Issues != "":
 		return invalid("a machine's Tang keys are %sMACHINE (%s) and %[1]sMACHINE%[3]s (%[4]s), and MACHINE has no slash: "+
 			"create them with conclave tang create", TangKeys, tangExchangeAlgorithm, TangSigner, tangSignerAlgorithm)
 	case from.elsewhere() || c.Material.Exportable:
 		return invalid("a Tang key cannot be imported or exportable, because a copy would unlock the machine without a log record")
-	case n == 0 || n > maxTangNetworks:
+	}
+	return c.Tang.check()
+}
+
+func (t *Tang) check() error {
+	if n := len(t.Networks); n == 0 || n > maxTangNetworks {
 		return invalid("a Tang key answers 1 to %d networks; this one names %d", maxTangNetworks, n)
 	}
-	for _, network := range c.Tang.Networks {
+	for _, network := range t.Networks {
 		if err := validText("a network", network, maxShort); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package kmip_test
 
 import (
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,6 +35,11 @@ with kmip.pie.client.ProxyKmipClient(config_file="pykmip.conf") as c:
     c.revoke(e.RevocationReasonCode.SUPERSEDED, os.environ["KEY"])
     c.destroy(os.environ["KEY"])'`)
 	says(t, page.Next("kmip restore"), "destroyed by client")
+	says(t, page.Next("kmip folder"), "true")
+	says(t, page.Next("kmip rename"), "hidden")
+	c.Run(t, python+"pykmip_move.py fill "+fmt.Sprint(rig.Port(t))+" supported")
+	says(t, page.Next("pykmip.db"), "kmip/nas/1")
+	says(t, page.Next("8c1f-77"), "pool")
 
 	// The timer's command renews the certificate in place.
 	says(t, c.Run(t, `conclave kmip client db --out db --for mongodb -o json | jq -r .service >unit

@@ -45,6 +45,11 @@ func TestClevis(t *testing.T) {
 	const unlock = "clevis luks pass -d disk.img -s 1 | cryptsetup open --test-passphrase disk.img"
 	c.Run(t, unlock)
 
+	c.Run(t, "conclave tang update db1 --from 10.7.0.0/24")
+	c.Refuses(t, unlock)
+	page.Next("tang update")
+	c.Run(t, unlock)
+
 	c.Run(t, "cp disk.img bound-before.img")
 	page.Next("key rotate")
 	c.Run(t, unlock)

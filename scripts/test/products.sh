@@ -81,8 +81,8 @@ part cosign "an image (cosign), a Debian package, a jar and a Windows program ar
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
   covers="$p11 $transit cmd/internal/commands/keys/openpgp cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
-  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
-  install="jq $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
+  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
+  install="jq sqlite3 $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
 part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" slice=28 \
   package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"

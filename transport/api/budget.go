@@ -49,6 +49,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 		pb.Barrier.MayDecrypt = each(control.GracesOf(now.Graces().HoldingKey(k.Name)), graceToPB)
 	}
 	addObject(pb, &k, s.vault.Objects.Now())
+	addObjectStanding(pb.GetObject(), now, &k, s.vault.Objects.Now())
 	cluster := now.Cluster()
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }

@@ -85,8 +85,9 @@ func TestUpdateFromPB(t *testing.T) {
 		RemoveLinks: []*vaultpb.Link{{Kind: "certificate", Target: "1"}}, Version: 2, ActivateAt: timestamppb.New(at), DeactivateAt: timestamppb.New(at.Add(1)),
 		ClearDeactivateAt: true, NeverExportable: true, RotateEvery: durationpb.New(time.Hour), Primary: 4,
 	}
-	r.Decoy = new(true)   // it is a command of its own: see setDecoy
-	everyFieldIsSet(t, r) // a new field of the request needs a line here
+	r.TangNetworks = []string{"10.0.0.0/8"} // see setTangNetworks
+	r.Decoy = new(true)                     // it is a command of its own: see setDecoy
+	everyFieldIsSet(t, r)                   // a new field of the request needs a line here
 	r.ClearDeactivateAt = false
 	d, p, owner, hour := "d", "p", fsm.Actor("user/bob"), time.Hour
 	activate, deactivate := fsm.TimeOf(at), fsm.TimeOf(at.Add(1))

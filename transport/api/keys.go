@@ -111,6 +111,9 @@ func (s keysServer) UpdateKey(ctx context.Context, r *vaultpb.UpdateKeyRequest) 
 		if r.Decoy != nil {
 			return s.setDecoy(ctx, c, r)
 		}
+		if len(r.GetTangNetworks()) > 0 {
+			return s.setTangNetworks(ctx, c, r)
+		}
 		k, still, index, err := s.vault.Keys.Update(ctx, c, fsm.RequestID(r.GetRequestId()), updateFromPB(r))
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {

@@ -63,6 +63,11 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Objects_DestroyObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Objects_RestoreObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 
+	vaultpb.Objects_ImportObject_FullMethodName:    {Cost: pipeline.KeyGeneration, Relayed: true},
+	vaultpb.Objects_RenameObject_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Objects_GetObjectFolder_FullMethodName: {Cost: pipeline.Lookup, Relayed: true},
+	vaultpb.Objects_SetObjectFolder_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_AcknowledgeAlert_FullMethodName:  {Cost: pipeline.Heavy},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -105,7 +106,12 @@ func (s objectsServer) UpdateObject(ctx context.Context, r *vaultpb.UpdateObject
 
 // DestroyObject implements vaultpb.ObjectsServer.
 func (s objectsServer) DestroyObject(ctx context.Context, r *vaultpb.ChangeObjectRequest) (*vaultpb.ObjectReply, error) {
-	return s.change(ctx, r, func(name fsm.KeyName) fsm.Command { return fsm.DestroyObject{Name: name} })
+	return s.change(ctx, r, func(name fsm.KeyName) fsm.Command {
+		if r.GetHide() {
+			return s.vault.Control.State().HideObject(name, r.GetReason())
+		}
+		return fsm.DestroyObject{Name: name}
+	})
 }
 
 // RestoreObject implements vaultpb.ObjectsServer.
@@ -124,6 +130,19 @@ func addObject(pb *vaultpb.Key, k *fsm.Key, now fsm.Time) {
 		Registered: o.Registered, Digest: o.Digest, ActivateAt: stamp(o.ActivateAt), DeactivateAt: stamp(o.DeactivateAt),
 		DestroyedAt: stamp(o.DestroyedAt), ChangedAt: stamp(o.ChangedAt), Revision: o.Revision,
 		Replaces: string(o.Replaces), ReplacedBy: string(o.ReplacedBy),
+		Hidden: o.Hidden, Identifier: o.Identifier, InitialAt: stamp(o.InitialAt),
+	}
+}
+
+// addObjectStanding adds what the rest of the state says of an object.
+func addObjectStanding(pb *vaultpb.Object, s *fsm.State, k *fsm.Key, now fsm.Time) {
+	if pb == nil {
+		return
+	}
+	shown := s.ShownState(k, now)
+	pb.State, pb.Suspended, pb.DuplicateName = shown.String(), shown != k.ObjectState(now), s.SharesName(k)
+	if replaced := s.KeyRecordByID(k.Object.Replaces); replaced != nil {
+		pb.Replaces = path.Base(string(replaced.Name)) // its identifier, also if it was imported
 	}
 }
 

@@ -246,6 +246,26 @@ func (c *Client) RestoreObject(ctx context.Context, in *vaultpb.ChangeObjectRequ
 	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_RestoreObject_FullMethodName, in, opts)
 }
 
+// RenameObject gives an object one name in place of all that it has. It refuses a name that another object in the folder has.
+func (c *Client) RenameObject(ctx context.Context, in *vaultpb.RenameObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_RenameObject_FullMethodName, in, opts)
+}
+
+// ImportObject stores an object of another KMIP server under its existing identifier.
+func (c *Client) ImportObject(ctx context.Context, in *vaultpb.ImportObjectRequest, opts ...grpc.CallOption) (*vaultpb.ObjectReply, error) {
+	return invoke[vaultpb.ObjectReply](ctx, c, vaultpb.Objects_ImportObject_FullMethodName, in, opts)
+}
+
+// GetObjectFolder says whether a folder demands unique names.
+func (c *Client) GetObjectFolder(ctx context.Context, in *vaultpb.GetObjectFolderRequest, opts ...grpc.CallOption) (*vaultpb.ObjectFolderReply, error) {
+	return invoke[vaultpb.ObjectFolderReply](ctx, c, vaultpb.Objects_GetObjectFolder_FullMethodName, in, opts)
+}
+
+// SetObjectFolder makes a folder demand unique names, or stops that.
+func (c *Client) SetObjectFolder(ctx context.Context, in *vaultpb.SetObjectFolderRequest, opts ...grpc.CallOption) (*vaultpb.ObjectFolderReply, error) {
+	return invoke[vaultpb.ObjectFolderReply](ctx, c, vaultpb.Objects_SetObjectFolder_FullMethodName, in, opts)
+}
+
 // Status returns the state of the cluster and the status that each node reports.
 func (c *Client) Status(ctx context.Context, in *vaultpb.StatusRequest, opts ...grpc.CallOption) (*vaultpb.StatusReply, error) {
 	return invoke[vaultpb.StatusReply](ctx, c, vaultpb.Cluster_Status_FullMethodName, in, opts)

@@ -35,7 +35,8 @@ var changes = []keyChange{
 	{"compromise", "Report a compromise", "Others may know it, so it stops " +
 		"permanently.", true, true, vaultpb.KeyAction_KEY_ACTION_COMPROMISE},
 	{"destroy", "Destroy", "After the wait of its class it is erased on every node, and nothing of it is left. What it has encrypted is lost then.", false, true, vaultpb.KeyAction_KEY_ACTION_DESTROY},
-	{"cancel-destroy", "Cancel the destruction", "It is again what it was before: suspended, deactivated or compromised.", false, false, vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY},
+	{"cancel-destroy", "Cancel the destruction", "It is again what it was before: suspended, deactivated or compromised. " +
+		"A deactivated KMIP object becomes usable again.", false, false, vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY},
 }
 
 // anyReason stands in a check for the one that is yet to be typed.

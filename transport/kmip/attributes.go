@@ -1,6 +1,7 @@
 package kmip
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -166,7 +167,7 @@ var states = map[fsm.KeyState]uint32{
 }
 
 var derived = []derivation{
-	{attrIdentifier, func(k *vaultpb.Key, _ uint32) ttlv.Item { return identifier(k.GetId()) }},
+	{attrIdentifier, func(k *vaultpb.Key, _ uint32) ttlv.Item { return identifierOf(k) }},
 	{attrObjectType, func(k *vaultpb.Key, _ uint32) ttlv.Item { return objectType(contentOf(k).GetType()) }},
 	{attrAlgorithm, func(k *vaultpb.Key, _ uint32) ttlv.Item {
 		return unlessZero(ttlv.Enumeration(anyTag, contentOf(k).GetAlgorithm()))
@@ -179,7 +180,9 @@ var derived = []derivation{
 	}},
 	{attrState, func(k *vaultpb.Key, _ uint32) ttlv.Item { return ttlv.Enumeration(anyTag, states[stateOf(k)]) }},
 	{attrDigest, digest},
-	{attrInitialDate, func(k *vaultpb.Key, _ uint32) ttlv.Item { return dateTime(k.GetCreatedAt()) }},
+	{attrInitialDate, func(k *vaultpb.Key, _ uint32) ttlv.Item {
+		return dateTime(cmp.Or(k.GetObject().GetInitialAt(), k.GetCreatedAt()))
+	}},
 	{attrActivation, func(k *vaultpb.Key, _ uint32) ttlv.Item { return dateTime(k.GetObject().GetActivateAt()) }},
 	{attrDeactivation, deactivationDate},
 	{"Compromise Occurrence Date", func(k *vaultpb.Key, _ uint32) ttlv.Item { return dateTime(versionOf(k).GetOccurredAt()) }},

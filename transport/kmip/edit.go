@@ -32,7 +32,7 @@ func (b *batch) getAttributes(ctx context.Context, payload ttlv.Item) ([]ttlv.It
 		return place[a.name] == 0 && (len(place) > 0 || b.onlyIfNamed(a.name))
 	})
 	slices.SortStableFunc(all, func(a, b attribute) int { return place[a.name] - place[b.name] })
-	fields := []ttlv.Item{identifier(k.GetId())}
+	fields := []ttlv.Item{identifierOf(k)}
 	for _, a := range all {
 		fields = append(fields, a.item())
 	}
@@ -44,7 +44,7 @@ func (b *batch) getAttributeList(ctx context.Context, payload ttlv.Item) ([]ttlv
 	if err != nil {
 		return nil, err
 	}
-	fields, listed := []ttlv.Item{identifier(k.GetId())}, map[string]bool{}
+	fields, listed := []ttlv.Item{identifierOf(k)}, map[string]bool{}
 	for _, a := range attributesOf(k, b.minor) {
 		if !listed[a.name] {
 			fields, listed[a.name] = append(fields, ttlv.Text(ttlv.TagAttributeName, a.name)), true
@@ -83,7 +83,7 @@ func (b *batch) update(
 		if err == nil {
 			_, err = b.objects.UpdateObject(ctx, u)
 		}
-		fields = []ttlv.Item{identifier(k.GetId()), echo}
+		fields = []ttlv.Item{identifierOf(k), echo}
 		return err
 	})
 	return fields, err

@@ -27,6 +27,7 @@ func fail(reason ttlv.Reason, format string, args ...any) error { // any: as fmt
 var reasons = map[kind.Kind]ttlv.Reason{
 	kind.NotFound:        ttlv.ItemNotFound,
 	kind.InvalidArgument: ttlv.InvalidField,
+	kind.AlreadyExists:   ttlv.InvalidField, // a name in a folder that demands unique ones
 	kind.Unauthenticated: ttlv.AuthenticationNotSuccessful,
 	kind.Denied:          ttlv.PermissionDenied,
 	kind.NeedsApproval:   ttlv.PermissionDenied,

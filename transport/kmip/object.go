@@ -45,6 +45,11 @@ func (b *batch) describe(ctx context.Context, payload ttlv.Item) (*vaultpb.Key, 
 	return reply.GetKey(), err
 }
 
+// identifierOf is the Unique Identifier by which clients know an object. An imported one has kept its own.
+func identifierOf(k *vaultpb.Key) ttlv.Item {
+	return identifier(cmp.Or(k.GetObject().GetIdentifier(), k.GetId()))
+}
+
 func stateOf(k *vaultpb.Key) fsm.KeyState { return fsm.StateNamed(k.GetObject().GetState()) }
 
 // get hands the secret out in the format in which it came, unless the client asks for another (§4.11).
@@ -139,7 +144,7 @@ func (b *batch) revoke(ctx context.Context, payload ttlv.Item) ([]ttlv.Item, err
 	if is := fsm.StateNamed(k.GetState()); is != fsm.StateCompromised && (is != fsm.StateDeactivated || reason.Compromises()) {
 		_, err = b.keys.ChangeKey(ctx, change)
 	}
-	return []ttlv.Item{identifier(k.GetId())}, err
+	return []ttlv.Item{identifierOf(k)}, err
 }
 
 // forTheLog makes a reason of any text: a revocation must not fail because of its message.
@@ -154,5 +159,5 @@ func (b *batch) destroy(ctx context.Context, payload ttlv.Item) ([]ttlv.Item, er
 	if err == nil {
 		_, err = b.objects.DestroyObject(ctx, &vaultpb.ChangeObjectRequest{RequestId: newRequestID(), Key: k.GetId()})
 	}
-	return []ttlv.Item{identifier(k.GetId())}, err
+	return []ttlv.Item{identifierOf(k)}, err
 }

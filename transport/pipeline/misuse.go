@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // observeMisuse shows an answered call to the monitor. err is the handler's own. Every protocol and every item of a batch comes here,
@@ -53,7 +54,7 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	switch m := r.message.(type) {
 	case *vaultpb.ResolveKeyRequest:
 		id = m.GetId()
-	case *vaultpb.ObjectRequest, *vaultpb.UpdateObjectRequest, *vaultpb.ChangeObjectRequest:
+	case *vaultpb.ObjectRequest, *vaultpb.UpdateObjectRequest, *vaultpb.ChangeObjectRequest, *vaultpb.RenameObjectRequest:
 		id = r.subject
 	case *vaultpb.CreateObjectRequest:
 		id = m.GetReplaces()
@@ -66,6 +67,9 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	}
 	if k := s.KeyRecordByID(fsm.KeyID(id)); k != nil {
 		return k.Name
+	}
+	if imported := policy.ImportedObjects(s, r.visitor.who, id); len(imported) > 0 {
+		return imported[0].Name
 	}
 	return fsm.KeyName(r.subject)
 }

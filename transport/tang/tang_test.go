@@ -215,3 +215,14 @@ func TestAnIncidentShowsTheUnlocks(t *testing.T) {
 		t.Errorf("the uses: %v", uses)
 	}
 }
+
+func TestAMachineMovesToAnotherNetwork(t *testing.T) {
+	f := start(t)
+	_, exchange := f.advertisement("db1/adv")
+	must(f.admin.UpdateKey(f.Context(), &vaultpb.UpdateKeyRequest{Name: "tang/db1", TangNetworks: []string{"10.0.0.0/8"}}))
+	f.unlock("db1", exchange, crypto.SHA256, http.StatusForbidden)
+	f.call("GET", "db1/adv", "", http.StatusForbidden)
+	must(f.admin.UpdateKey(f.Context(), &vaultpb.UpdateKeyRequest{Name: "tang/db1", TangNetworks: []string{"10.0.0.0/8", "127.0.0.1/32"}}))
+	f.unlock("db1", exchange, crypto.SHA256, http.StatusOK)
+	f.advertisement("db1/adv")
+}

@@ -1874,13 +1874,17 @@ var Crypto_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Objects_CreateObject_FullMethodName  = "/conclave.vault.v1.Objects/CreateObject"
-	Objects_GetObject_FullMethodName     = "/conclave.vault.v1.Objects/GetObject"
-	Objects_FetchObject_FullMethodName   = "/conclave.vault.v1.Objects/FetchObject"
-	Objects_LocateObjects_FullMethodName = "/conclave.vault.v1.Objects/LocateObjects"
-	Objects_UpdateObject_FullMethodName  = "/conclave.vault.v1.Objects/UpdateObject"
-	Objects_DestroyObject_FullMethodName = "/conclave.vault.v1.Objects/DestroyObject"
-	Objects_RestoreObject_FullMethodName = "/conclave.vault.v1.Objects/RestoreObject"
+	Objects_CreateObject_FullMethodName    = "/conclave.vault.v1.Objects/CreateObject"
+	Objects_GetObject_FullMethodName       = "/conclave.vault.v1.Objects/GetObject"
+	Objects_FetchObject_FullMethodName     = "/conclave.vault.v1.Objects/FetchObject"
+	Objects_LocateObjects_FullMethodName   = "/conclave.vault.v1.Objects/LocateObjects"
+	Objects_UpdateObject_FullMethodName    = "/conclave.vault.v1.Objects/UpdateObject"
+	Objects_DestroyObject_FullMethodName   = "/conclave.vault.v1.Objects/DestroyObject"
+	Objects_RestoreObject_FullMethodName   = "/conclave.vault.v1.Objects/RestoreObject"
+	Objects_RenameObject_FullMethodName    = "/conclave.vault.v1.Objects/RenameObject"
+	Objects_ImportObject_FullMethodName    = "/conclave.vault.v1.Objects/ImportObject"
+	Objects_GetObjectFolder_FullMethodName = "/conclave.vault.v1.Objects/GetObjectFolder"
+	Objects_SetObjectFolder_FullMethodName = "/conclave.vault.v1.Objects/SetObjectFolder"
 )
 
 // ObjectsClient is the client API for Objects service.
@@ -1904,6 +1908,14 @@ type ObjectsClient interface {
 	DestroyObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
 	// RestoreObject undoes DestroyObject.
 	RestoreObject(ctx context.Context, in *ChangeObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// RenameObject gives an object one name in place of all that it has. It refuses a name that another object in the folder has.
+	RenameObject(ctx context.Context, in *RenameObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// ImportObject stores an object of another KMIP server under its existing identifier.
+	ImportObject(ctx context.Context, in *ImportObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
+	// GetObjectFolder says whether a folder demands unique names.
+	GetObjectFolder(ctx context.Context, in *GetObjectFolderRequest, opts ...grpc.CallOption) (*ObjectFolderReply, error)
+	// SetObjectFolder makes a folder demand unique names, or stops that.
+	SetObjectFolder(ctx context.Context, in *SetObjectFolderRequest, opts ...grpc.CallOption) (*ObjectFolderReply, error)
 }
 
 type objectsClient struct {
@@ -1984,6 +1996,46 @@ func (c *objectsClient) RestoreObject(ctx context.Context, in *ChangeObjectReque
 	return out, nil
 }
 
+func (c *objectsClient) RenameObject(ctx context.Context, in *RenameObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_RenameObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) ImportObject(ctx context.Context, in *ImportObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectReply)
+	err := c.cc.Invoke(ctx, Objects_ImportObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) GetObjectFolder(ctx context.Context, in *GetObjectFolderRequest, opts ...grpc.CallOption) (*ObjectFolderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectFolderReply)
+	err := c.cc.Invoke(ctx, Objects_GetObjectFolder_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) SetObjectFolder(ctx context.Context, in *SetObjectFolderRequest, opts ...grpc.CallOption) (*ObjectFolderReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectFolderReply)
+	err := c.cc.Invoke(ctx, Objects_SetObjectFolder_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ObjectsServer is the server API for Objects service.
 // All implementations must embed UnimplementedObjectsServer
 // for forward compatibility.
@@ -2005,6 +2057,14 @@ type ObjectsServer interface {
 	DestroyObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error)
 	// RestoreObject undoes DestroyObject.
 	RestoreObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error)
+	// RenameObject gives an object one name in place of all that it has. It refuses a name that another object in the folder has.
+	RenameObject(context.Context, *RenameObjectRequest) (*ObjectReply, error)
+	// ImportObject stores an object of another KMIP server under its existing identifier.
+	ImportObject(context.Context, *ImportObjectRequest) (*ObjectReply, error)
+	// GetObjectFolder says whether a folder demands unique names.
+	GetObjectFolder(context.Context, *GetObjectFolderRequest) (*ObjectFolderReply, error)
+	// SetObjectFolder makes a folder demand unique names, or stops that.
+	SetObjectFolder(context.Context, *SetObjectFolderRequest) (*ObjectFolderReply, error)
 	mustEmbedUnimplementedObjectsServer()
 }
 
@@ -2035,6 +2095,18 @@ func (UnimplementedObjectsServer) DestroyObject(context.Context, *ChangeObjectRe
 }
 func (UnimplementedObjectsServer) RestoreObject(context.Context, *ChangeObjectRequest) (*ObjectReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RestoreObject not implemented")
+}
+func (UnimplementedObjectsServer) RenameObject(context.Context, *RenameObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenameObject not implemented")
+}
+func (UnimplementedObjectsServer) ImportObject(context.Context, *ImportObjectRequest) (*ObjectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportObject not implemented")
+}
+func (UnimplementedObjectsServer) GetObjectFolder(context.Context, *GetObjectFolderRequest) (*ObjectFolderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetObjectFolder not implemented")
+}
+func (UnimplementedObjectsServer) SetObjectFolder(context.Context, *SetObjectFolderRequest) (*ObjectFolderReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetObjectFolder not implemented")
 }
 func (UnimplementedObjectsServer) mustEmbedUnimplementedObjectsServer() {}
 func (UnimplementedObjectsServer) testEmbeddedByValue()                 {}
@@ -2183,6 +2255,78 @@ func _Objects_RestoreObject_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Objects_RenameObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenameObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).RenameObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_RenameObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).RenameObject(ctx, req.(*RenameObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_ImportObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).ImportObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_ImportObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).ImportObject(ctx, req.(*ImportObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_GetObjectFolder_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetObjectFolderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).GetObjectFolder(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_GetObjectFolder_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).GetObjectFolder(ctx, req.(*GetObjectFolderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_SetObjectFolder_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetObjectFolderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).SetObjectFolder(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_SetObjectFolder_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).SetObjectFolder(ctx, req.(*SetObjectFolderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Objects_ServiceDesc is the grpc.ServiceDesc for Objects service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2217,6 +2361,22 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RestoreObject",
 			Handler:    _Objects_RestoreObject_Handler,
+		},
+		{
+			MethodName: "RenameObject",
+			Handler:    _Objects_RenameObject_Handler,
+		},
+		{
+			MethodName: "ImportObject",
+			Handler:    _Objects_ImportObject_Handler,
+		},
+		{
+			MethodName: "GetObjectFolder",
+			Handler:    _Objects_GetObjectFolder_Handler,
+		},
+		{
+			MethodName: "SetObjectFolder",
+			Handler:    _Objects_SetObjectFolder_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

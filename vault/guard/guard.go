@@ -372,7 +372,7 @@ func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {
 	if p.Code == fsm.CodeUnsupported {
 		kind = ErrWrongKey
 	}
-	return fmt.Errorf("%w: %s version %d: %s", kind, k.Name, v.Version, p.Message)
+	return fmt.Errorf("%w: %s version %d: %s", kind, k.Name, v.Version, k.Advise(p.Message))
 }
 
 // Wrapped puts a catalog version into the form that tokens take, with its whole binding.

@@ -148,7 +148,7 @@ var objectAAD = []byte("conclave kmip object 1")
 
 // Fetched is an object's secret.
 type Fetched struct {
-	ID fsm.KeyID
+	ID fsm.KeyID // see fsm.Key.ObjectIdentifier
 	fsm.Content
 	Secret []byte
 	Index  uint64
@@ -179,28 +179,38 @@ func (o *Store) Fetch(ctx context.Context, c policy.Principal, ref string) (Fetc
 		clear(secret)
 		return Fetched{}, err
 	}
-	return Fetched{ID: k.ID, Content: sel.Key.Object.Content, Secret: secret, Index: sel.Index}, nil
+	return Fetched{ID: fsm.KeyID(sel.Key.ObjectIdentifier()), Content: sel.Key.Object.Content, Secret: secret, Index: sel.Index}, nil
 }
 
 // find returns the key of a ref, of any kind, without checking access. It asks the leader before it says that there is none.
 func (o *Store) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
-	in := func(s *fsm.State) *fsm.Key {
-		if k := s.KeyRecordByID(fsm.KeyID(ref)); k != nil {
-			return k
-		}
-		return s.KeyRecord(fsm.KeyName(ref))
-	}
-	if k := in(o.cfg.Control.State()); k != nil {
+	if k, _ := keyOf(o.cfg.Control.State(), c, ref); k != nil && k.Object != nil {
 		return k, nil
 	}
 	s, err := o.current(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	if k := in(s); k != nil {
-		return k, nil
+	if k, err := keyOf(s, c, ref); k != nil || err != nil {
+		return k, err
 	}
 	return nil, cmp.Or(policy.Authorize(s, c, fsm.ReadKey, s.OfKey(fsm.KeyName(ref))), noObject(ref))
+}
+
+// keyOf returns nil if a ref names no key. It refuses to choose between two imported objects, whose bytes differ.
+func keyOf(s *fsm.State, c policy.Principal, ref string) (*fsm.Key, error) {
+	if k := s.KeyRecordByID(fsm.KeyID(ref)); k != nil {
+		return k, nil
+	}
+	switch imported := policy.ImportedObjects(s, c, ref); len(imported) {
+	case 0:
+		return s.KeyRecord(fsm.KeyName(ref)), nil
+	case 1:
+		return imported[0], nil
+	default:
+		return nil, fmt.Errorf("%w: your grants cover both %s and %s, which were imported under the same identifier: "+
+			"ask an administrator to leave one", control.ErrInvalid, imported[0].Name, imported[1].Name)
+	}
 }
 
 func noObject(ref string) error {
@@ -284,7 +294,9 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 		return Located{}, fmt.Errorf("you have no folder of KMIP objects (conclave kmip client): %w", refusal)
 	}
 	found = slices.DeleteFunc(found, func(k *fsm.Key) bool { return policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil })
-	slices.SortFunc(found, func(a, b *fsm.Key) int { return cmp.Or(cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(b.ID, a.ID)) })
+	slices.SortFunc(found, func(a, b *fsm.Key) int {
+		return cmp.Or(cmp.Compare(b.ObjectInitialDate(), a.ObjectInitialDate()), cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(b.ID, a.ID))
+	})
 	found = slices.Compact(found) // folders may be nested
 	page := found[min(offset, len(found)):]
 	if limit > 0 {
@@ -295,7 +307,7 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 	}
 	out := Located{IDs: make([]fsm.KeyID, len(page)), Total: len(found), Index: s.Applied()}
 	for i, k := range page {
-		out.IDs[i] = k.ID
+		out.IDs[i] = fsm.KeyID(k.ObjectIdentifier())
 	}
 	return out, nil
 }

@@ -5,6 +5,7 @@
 package tang
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,7 @@ func finish(out Answer, s guard.Selected, err error) (Answer, error) {
 	return out, nil
 }
 
-// CheckNetworks validates the networks of a new key. t is nil for a key of another kind.
+// CheckNetworks validates the networks of a key. t is nil for a key of another kind.
 func CheckNetworks(t *fsm.Tang) error {
 	if t == nil {
 		return nil
@@ -79,6 +80,26 @@ func tangKey(s *fsm.State, name fsm.KeyName, from netip.Addr) (*fsm.Key, error) 
 		return nil, fmt.Errorf("%w: no Tang key of this name answers %s", policy.ErrDenied, from)
 	}
 	return k, nil
+}
+
+// stillAnswers checks the address again. The guard may have waited for a newer state, in which the key has other networks.
+func (ks *Keys) stillAnswers(name fsm.KeyName, from netip.Addr) error {
+	_, err := tangKey(ks.plane.State(), name, from)
+	return err
+}
+
+// SetNetworks replaces the networks of a machine's keys, and returns its exchange key when every node has the change.
+func (ks *Keys) SetNetworks(ctx context.Context, c policy.Principal, id fsm.RequestID, set fsm.SetTangNetworks) (fsm.Key, uint64, error) {
+	if err := CheckNetworks(&fsm.Tang{Networks: set.Networks}); err != nil {
+		return fsm.Key{}, 0, err
+	}
+	r, err := ks.plane.Order(ctx, c, id, set)
+	if err == nil {
+		err = ks.plane.Settled(ctx, r.Barrier)
+	}
+	s := ks.plane.State()
+	k, _ := s.Key(set.Name) // the command has found it, and a destroyed key leaves a record
+	return k, s.Applied(), err
 }
 
 // tangVersion finds the version of a key that has a thumbprint.
@@ -135,8 +156,9 @@ func (ks *Keys) Recover(ctx context.Context, from netip.Addr, name fsm.KeyName, 
 		if err == nil {
 			out.Bytes, err = product.JWK()
 		}
-		return err
+		return cmp.Or(ks.stillAnswers(name, from), err) // so that the usage log has no unlock
 	})
+	err = cmp.Or(err, ks.stillAnswers(name, from))
 	if errors.Is(err, tangkey.ErrPoint) {
 		err = fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}

@@ -84,6 +84,9 @@ func Stopped(state string, key Object) string {
 
 // handedOut marks a KMIP object.
 func handedOut(object Object) string {
+	if object.Get("hidden") == true {
+		return "hidden"
+	}
 	if object.Get("destroyed_at") != nil {
 		return "destroyed by client"
 	}

@@ -383,6 +383,13 @@ groups:
           summary: "kmip-clients-ending: a database notices only at its next restart, and then does not start."
           description: "Run conclave help kmip."
 
+      - alert: ConclaveKmipDuplicateNames
+        expr: max by (job) (conclave_alert{name="kmip-duplicate-names"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "kmip-duplicate-names: a database that finds two objects under its key's name may use neither."
+          description: "Run conclave kmip list --duplicates."
+
       - alert: ConclaveAwsCredentialsEnding
         expr: max by (job) (conclave_alert{name="aws-credentials-ending"}) == 1
         labels: {severity: warning}

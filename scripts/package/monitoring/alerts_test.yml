@@ -352,6 +352,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="usage-log-summarised"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-not-backed-up"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-clients-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-duplicate-names"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-short"}', values: 1+0x5}
@@ -376,6 +377,7 @@ tests:
           - {labels: '{alertname="ConclaveUsageLogSummarised"}', value: 1}
           - {labels: '{alertname="ConclaveKeysNotBackedUp"}', value: 1}
           - {labels: '{alertname="ConclaveKmipClientsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveKmipDuplicateNames"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
           - {labels: '{alertname="ConclaveNetworkTimersShort"}', value: 1}

@@ -24,3 +24,28 @@ func TestAKMIPClientsCertificateEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestTwoKMIPObjectsShareAName(t *testing.T) {
+	c := vaulttest.Start(t)
+	state := func() *fsm.State { return c.Node("n1").Replica.State() }
+	var last fsm.KeyName
+	for _, id := range []fsm.KeyID{"00000000-0000-4000-8000-000000000001", "00000000-0000-4000-8000-000000000002"} {
+		c.Propose(fsm.CreateObject{
+			ID: id, Folder: "kmip/pg", Material: fsm.Material{Generation: 1, Blob: []byte(id), MAC: make([]byte, 32)},
+			Object: fsm.Object{
+				Content: fsm.Content{Type: fsm.SecretData}, Sealed: []byte("sealed"),
+				Attributes: []fsm.Attribute{{Name: fsm.AttributeName, Type: 7, Value: []byte("principal")}},
+			},
+		})
+		last = fsm.KeyName("kmip/pg/" + id)
+	}
+	twice := state()
+	c.Propose(fsm.RenameObject{Name: last, To: "stray"})
+	play(t, alert.Facts{Now: fsm.TimeOf(time.Now()), State: state(), Complete: true}, func(n *node) {
+		n.after(func() { n.facts.State = twice }, time.Hour, "+kmip-duplicate-names")
+		if raised := fmt.Sprint(n.watch.Raised()); !strings.Contains(raised, "kmip/pg") {
+			t.Error(raised)
+		}
+		n.after(func() { n.facts.State = state() }, time.Hour, "-kmip-duplicate-names")
+	})
+}

@@ -198,6 +198,9 @@ var Rules = []Rule{
 		}},
 	{Name: "kmip-clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding},
+	{Name: "kmip-duplicate-names", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a database that finds two objects under its key's name may use neither", Next: "conclave kmip list --duplicates",
+		what: kmipDuplicateNames},
 	{Name: "aws-credentials-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why:  "without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
 		Next: "conclave aws credential list",
@@ -385,6 +388,13 @@ func kmipClientsEnding(f Facts) string {
 	}
 	return count(len(ending), "KMIP client has", "KMIP clients have",
 		"a certificate that expires within 30 days, or has expired: "+strings.Join(names, ", "))
+}
+
+func kmipDuplicateNames(f Facts) string {
+	const shown = 10
+	folders := f.State.FoldersWithDuplicates()
+	return count(len(folders), "folder has", "folders have",
+		"KMIP objects that share a name: "+strings.Join(folders[:min(len(folders), shown)], ", "))
 }
 
 func destructions(f Facts) string {

@@ -80,6 +80,9 @@ store proxy API. The cluster stores the secret encrypted, and never shows it aga
 rotate one, create the next, put it into use, and revoke the first.`,
 		Example: "  conclave aws credential create --name shop --out shop.credentials",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
+			if err := listflag.NotEmpty(cmd.Flags(), "from"); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
 			if err := file.check(); err != nil {
 				return err
 			}
@@ -111,7 +114,7 @@ rotate one, create the next, put it into use, and revoke the first.`,
 		"credentials for an AWS credentials file, or xks for the proxy configuration file that the AWS KMS console takes")
 	c.Flags().StringVar(&file.profile, "profile", "default", "`name` of the profile in a credentials file")
 	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "lifetime, at most 398d (if omitted, 365d)")
-	listflag.LinesVar(c.Flags(), &req.Networks, "from", "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
+	listflag.Var(c.Flags(), &req.Networks, "from", "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
 	listflag.LinesVar(c.Flags(), &req.Keys, "only-key",
 		"restrict the credential to the key with this `name`, among those that its holder may use; may be repeated")
 	c.Flags().BoolVar(&req.Returning, "returning", false,

@@ -33,6 +33,9 @@ func tokenCreate(e *cli.Env) *cobra.Command {
 		Use: "create", Short: "Create a token; its secret is generated locally, and the cluster stores only a hash", Args: cobra.NoArgs,
 		Example: "  conclave token create --name shop --ttl 7d --max-ttl 1y --from 10.1.0.0/16 --out shop.token",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
+			if err := listflag.NotEmpty(cmd.Flags(), "from"); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
 			if cmd.Flags().Changed("bind-to") {
 				if req.ClientKeySha256, err = clientKeyHash(bindTo); err != nil {
 					return err
@@ -69,7 +72,7 @@ func tokenCreate(e *cli.Env) *cobra.Command {
 	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "lifetime after creation or renewal (if omitted, 30d, or 1h for an administrator)")
 	c.Flags().Var(cli.Period{Into: &req.MaxTtl}, "max-ttl",
 		"maximum lifetime including renewals (at most 398d, or 24h for an administrator); if omitted, the token is not renewable")
-	listflag.LinesVar(c.Flags(), &req.Networks, "from", "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
+	listflag.Var(c.Flags(), &req.Networks, "from", "accept it only from this `network`, such as 10.1.0.0/16; may be repeated")
 	listflag.LinesVar(c.Flags(), &req.Keys, "only-key",
 		"restrict the token to the key with this `name`, among those that its holder may use; may be repeated")
 	c.Flags().StringVar(&bindTo, "bind-to", "",

@@ -1,6 +1,7 @@
 package integrations
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -17,6 +18,7 @@ import (
 func kmipCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "kmip", Short: "Serve keys to databases, storage and hypervisors over KMIP"}
 	c.AddCommand(kmipClient(e), kmipList(e), kmipCreate(e), kmipRestore(e))
+	c.AddCommand(kmipImport(e), kmipRename(e), kmipHide(e), kmipFolder(e))
 	return c
 }
 
@@ -37,13 +39,17 @@ func objectRow(k *vaultpb.Key) cli.Object {
 	switch {
 	case destroyedByOfficer(k):
 		state = k.GetState()
+	case o.GetHidden():
+		state = "hidden"
 	case o.GetDestroyedAt() != nil:
 		state = "destroyed by client"
 	case fsm.StateNamed(k.GetState()) != fsm.StateActive:
 		state = k.GetState()
+	case o.GetSuspended(): // by a lockdown or a hold, which cli.Stopped names
+		state = fsm.StateActive.String()
 	}
 	return cli.Object{
-		{Name: "key", Value: k.GetName()}, {Name: "id", Value: k.GetId()}, {Name: "names", Value: names},
+		{Name: "key", Value: k.GetName()}, {Name: "id", Value: cmp.Or(o.GetIdentifier(), k.GetId())}, {Name: "names", Value: names},
 		{Name: "type", Value: fsm.ObjectType(o.GetContent().GetType()).String()}, {Name: "bits", Value: uint64(o.GetContent().GetBits())},
 		{Name: "state", Value: cli.Stopped(state, key)}, {Name: "owner", Value: key.Get("owner")},
 		{Name: "created_at", Value: key.Get("created_at")},
@@ -59,7 +65,7 @@ func destroyedByOfficer(k *vaultpb.Key) bool {
 }
 
 func kmipList(e *cli.Env) *cobra.Command {
-	var destroyed bool
+	var destroyed, duplicates bool
 	c := &cobra.Command{
 		Use: "list [FOLDER]", Short: "List KMIP objects with the names and states that their clients see", Args: cobra.MaximumNArgs(1),
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
@@ -74,7 +80,9 @@ func kmipList(e *cli.Env) *cobra.Command {
 					return err
 				}
 				for _, k := range page.GetItems() {
-					if k.GetObject() != nil && (!destroyed || k.GetObject().GetDestroyedAt() != nil && !destroyedByOfficer(k)) {
+					o := k.GetObject()
+					restorable := o.GetDestroyedAt() != nil && !destroyedByOfficer(k)
+					if o != nil && (!destroyed || restorable) && (!duplicates || o.GetDuplicateName()) {
 						rows = append(rows, objectRow(k))
 					}
 				}
@@ -82,7 +90,8 @@ func kmipList(e *cli.Env) *cobra.Command {
 			return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, objectTable)
 		}),
 	}
-	c.Flags().BoolVar(&destroyed, "destroyed", false, "only objects that a client has destroyed, and that can be restored")
+	c.Flags().BoolVar(&destroyed, "destroyed", false, "only objects that can be restored: destroyed by a client, or hidden")
+	c.Flags().BoolVar(&duplicates, "duplicates", false, "only objects that share a name with another one in their folder")
 	return c
 }
 
@@ -108,6 +117,8 @@ func kmipCreate(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnOfUnreadFolder(cmd.Context(), e, c, req.GetFolder())
+			e.WarnOfDuplicateName(reply.GetKey())
 			return e.Print(objectRow(reply.GetKey()).With("index", reply.GetIndex()))
 		}),
 	}
@@ -137,8 +148,8 @@ func nameIsFree(cmd *cobra.Command, c *client.Client, folder, name string) error
 func kmipRestore(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ChangeObjectRequest{}
 	c := &cobra.Command{
-		Use: "restore KEY", Short: "Bring back an object that a client has destroyed", Args: cobra.ExactArgs(1),
-		Long: `Bring back an object that a client has destroyed, with the same identifier, bytes and attributes. KEY is the name of its key,
+		Use: "restore KEY", Short: "Bring back an object that a client has destroyed or an officer has hidden", Args: cobra.ExactArgs(1),
+		Long: `Bring back a destroyed or hidden object, with the same identifier, bytes and attributes. KEY is the name of its key,
 or its identifier. conclave kmip list --destroyed lists such objects.`,
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -147,6 +158,7 @@ or its identifier. conclave kmip list --destroyed lists such objects.`,
 			if err != nil {
 				return err
 			}
+			e.WarnOfDuplicateName(reply.GetKey())
 			return e.Print(objectRow(reply.GetKey()).With("index", reply.GetIndex()))
 		}),
 	}

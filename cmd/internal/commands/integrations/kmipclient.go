@@ -106,6 +106,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 		e.Say("  conclave grant %s %s %s", name, strings.Join(kmipActions, ","), site.folder)
 		return err
 	}
+	demandUniqueNames(cmd.Context(), e, c, o.product, site.folder)
 	if o.product == "mongodb" {
 		if err := joinPEM(cmd, files, site.bundle()); err != nil {
 			return err

@@ -27,7 +27,7 @@ func tangCommand(e *cli.Env) *cobra.Command {
 		Long: `Manage the keys with which Clevis unlocks machines' disks. The key of machine NAME is tang/NAME: suspend, resume, rotate and
 destroy it with conclave key.`,
 	}
-	c.AddCommand(tangCreate(e), tangGet(e), tangList(e))
+	c.AddCommand(tangCreate(e), tangUpdate(e), tangGet(e), tangList(e))
 	return c
 }
 
@@ -47,12 +47,15 @@ func tangCreate(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create the Tang keys of one machine, and print its URL", Args: cobra.ExactArgs(1),
 		Long: `Create the two keys of a machine: tang/NAME unlocks its disks, and tang/NAME/advertisement signs the public keys. Tang has no
-login, so the keys serve nothing else, and answer only the networks given here. These cannot be changed later.`,
+login, so the keys serve nothing else, and answer only the networks given here. conclave tang update changes them.`,
 		Example: "  conclave tang create db1 --from 10.1.2.0/24", ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			name, err := tangKeyOf(args[0])
 			if err != nil {
 				return err
+			}
+			if err := listflag.NotEmpty(cmd.Flags(), "from"); err != nil {
+				return cli.BadArgument(err.Error(), "")
 			}
 			networks = policy.NormalNetworks(networks)
 			loopback := len(networks) == 0
@@ -63,12 +66,13 @@ login, so the keys serve nothing else, and answer only the networks given here. 
 				return err
 			}
 			if loopback {
-				e.Say("warning: the keys answer only loopback addresses; a machine elsewhere needs keys created with --from NETWORK")
+				e.Say("warning: the keys answer only loopback addresses; for a machine elsewhere, run: conclave tang update %s --from NETWORK",
+					strings.TrimPrefix(name, fsm.TangKeys))
 			}
 			return showTang(cmd.Context(), e, c, name)
 		}),
 	}
-	listflag.LinesVar(c.Flags(), &networks, "from", "answer this `network`, such as 10.1.2.0/24; may be repeated (default: loopback only)")
+	listflag.Var(c.Flags(), &networks, "from", "answer this `network`, such as 10.1.2.0/24; may be repeated (default: loopback only)")
 	c.Flags().StringVar(&class, "class", "", "class whose controls apply to the keys (see class list)")
 	return c
 }
@@ -90,6 +94,33 @@ func createTang(ctx context.Context, c *client.Client, name, class string, netwo
 	}
 	_, err = c.CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: name, Algorithm: string(hsm.ECDHP256), Class: class, TangNetworks: networks})
 	return err
+}
+
+func tangUpdate(e *cli.Env) *cobra.Command {
+	var networks []string
+	c := &cobra.Command{
+		Use: "update NAME --from NETWORK", Short: "Replace the networks that a machine's Tang keys answer", Args: cobra.ExactArgs(1),
+		Long: `Replace the networks that both keys of a machine answer. The keys stay the same, so no disk needs to be bound again. To renumber
+a network, name the old and the new one until the machine has moved.`,
+		Example: "  conclave tang update db1 --from 10.1.2.0/24,10.7.0.0/24", ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			name, err := tangKeyOf(args[0])
+			if err != nil {
+				return err
+			}
+			if len(networks) == 0 {
+				return cli.BadArgument("--from is empty; a Tang key answers at least one network", "conclave key suspend "+name)
+			}
+			req := &vaultpb.UpdateKeyRequest{RequestId: e.Flags.RequestID, Name: name, TangNetworks: policy.NormalNetworks(networks)}
+			if _, err := c.UpdateKey(cmd.Context(), req); err != nil {
+				return err
+			}
+			return showTang(cmd.Context(), e, c, name)
+		}),
+	}
+	listflag.Var(c.Flags(), &networks, "from", "answer this `network`, such as 10.1.2.0/24; may be repeated")
+	cli.Required(c, "from")
+	return c
 }
 
 func tangGet(e *cli.Env) *cobra.Command {

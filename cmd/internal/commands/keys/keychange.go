@@ -35,7 +35,7 @@ var changes = []change{
 		vaultpb.KeyAction_KEY_ACTION_REVOKE, true, true},
 	{"destroy", "Schedule a key's destruction, including its public key (save it with key public)", vaultpb.KeyAction_KEY_ACTION_DESTROY,
 		false, true},
-	{"cancel-destroy", "Cancel a scheduled destruction; the key returns to its previous state: suspended, deactivated or compromised",
+	{"cancel-destroy", "Cancel a scheduled destruction; the key returns to its previous state, but a deactivated KMIP object becomes usable",
 		vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY, false, false},
 }
 
@@ -91,6 +91,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			e.Say("in force on every node")
 		}
 		warnOfTwins(e, reply)
+		e.WarnOfDuplicateName(reply.GetKey())
 		return e.Show(reply, err)
 	})
 	versionFlag(e, c, &req.Version, "only this version (default: the whole key)")

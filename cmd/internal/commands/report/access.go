@@ -30,7 +30,9 @@ var keyDeeds = func() (all []*fsm.Deed) {
 }()
 
 // notOnAKey is done before there is a key, or to many at once.
-var notOnAKey = []fsm.Action{"key.create", "key.import", "key.lockdown", "key.lift-lockdown", fsm.ActionCreateObject}
+var notOnAKey = []fsm.Action{
+	"key.create", "key.import", "key.lockdown", "key.lift-lockdown", fsm.ActionCreateObject, fsm.ActionImportObject, fsm.ActionSetFolder,
+}
 
 func family(k *vaultpb.Key) hsm.Family { return hsm.Algorithm(k.GetAlgorithm()).Family() }
 

@@ -1,0 +1,103 @@
+package integrations
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func kmipFolder(e *cli.Env) *cobra.Command {
+	var unique bool
+	c := &cobra.Command{
+		Use: "folder FOLDER", Short: "Show or set whether a folder demands unique names", Args: cobra.ExactArgs(1),
+		Long: `Show or set whether a folder demands unique names. If it does, no object in it or below it can take the name of another.
+Duplicates that exist already stay: see conclave kmip list --duplicates.`,
+		Example:           "  conclave kmip folder kmip/orders-db --unique-names",
+		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			folder := strings.TrimSuffix(args[0], "/")
+			if !cmd.Flags().Changed("unique-names") {
+				return e.Show(c.GetObjectFolder(cmd.Context(), &vaultpb.GetObjectFolderRequest{Folder: folder}))
+			}
+			req := &vaultpb.SetObjectFolderRequest{RequestId: e.Flags.RequestID, Folder: folder, UniqueNames: unique}
+			reply, err := c.SetObjectFolder(cmd.Context(), req)
+			if err == nil && unique {
+				warnOfUnreadFolder(cmd.Context(), e, c, folder)
+			} else if reply.GetUniqueNames() {
+				e.Say("warning: names in %s stay unique, because %s demands it", folder, reply.GetDemandedBy())
+			}
+			return e.Show(reply, err)
+		}),
+	}
+	c.Flags().BoolVar(&unique, "unique-names", false, "demand unique names; --unique-names=false allows duplicates again")
+	return c
+}
+
+// demandUniqueNames protects the folder of a product that cannot use a name with two objects. It only warns if it fails, because
+// onboarding must go on working below the feature level of this setting.
+func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, product, folder string) {
+	if product != "pg-tde" && product != "ceph" {
+		return
+	}
+	if _, err := c.SetObjectFolder(ctx, &vaultpb.SetObjectFolderRequest{Folder: folder, UniqueNames: true}); err != nil {
+		e.Say("warning: %s fails if two objects have one name, and its folder was not set to prevent that: %v", product, err)
+		e.Say("  to finish, run: conclave kmip folder %s --unique-names", folder)
+	}
+}
+
+// warnOfUnreadFolder catches a mistyped folder. It is no refusal, because the client may be added later.
+func warnOfUnreadFolder(ctx context.Context, e *cli.Env, c *client.Client, folder string) {
+	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch)
+	if err == nil && len(grants) == 0 {
+		e.Say("warning: no grant that you can see lets a client fetch from %s; check the folder's name, or add a client: "+
+			"conclave kmip client NAME --folder %[1]s", folder)
+	}
+}
+
+func kmipRename(e *cli.Env) *cobra.Command {
+	req := &vaultpb.RenameObjectRequest{}
+	c := &cobra.Command{
+		Use: "rename KEY NAME", Short: "Change the name by which clients find an object", Args: cobra.ExactArgs(2),
+		Long: `Give an object one name in place of all that it has. Its identifier and bytes stay the same. KEY is the name of its key, as
+conclave kmip list shows it. A name that another object in the folder has is refused.`,
+		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.RequestId, req.Key, req.NewName = e.Flags.RequestID, args[0], args[1]
+			reply, err := c.RenameObject(cmd.Context(), req)
+			return printObject(e, reply, err)
+		}),
+	}
+	cli.WhyFlag(c, &req.Reason, false)
+	return c
+}
+
+func kmipHide(e *cli.Env) *cobra.Command {
+	req := &vaultpb.ChangeObjectRequest{Hide: true}
+	c := &cobra.Command{
+		Use: "hide KEY", Short: "Hide an object from all clients, and keep its material", Args: cobra.ExactArgs(1),
+		Long: `Hide an object from all clients: Locate no longer returns it, and Get fails. Its material and its state stay, and
+conclave kmip restore brings it back. KEY is the name of its key, as conclave kmip list shows it.`,
+		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			req.RequestId, req.Key = e.Flags.RequestID, args[0]
+			reply, err := c.DestroyObject(cmd.Context(), req)
+			return printObject(e, reply, err)
+		}),
+	}
+	cli.WhyFlag(c, &req.Reason, false)
+	return c
+}
+
+// printObject prints the outcome of a change of one object.
+func printObject(e *cli.Env, reply *vaultpb.ObjectReply, err error) error {
+	if err != nil {
+		return err
+	}
+	return e.Print(objectRow(reply.GetKey()).With("index", reply.GetIndex()))
+}
