@@ -78,7 +78,7 @@ func TestWhatAPasskeyMustHaveSigned(t *testing.T) {
 		flags           byte
 		client, refusal string
 	}{
-		{"vault.example.com", 5, `{"origin":"https:\/\/vault.example.com:7300","x":{"y":1e999},"challenge":"CHALLENGE","type":"webauthn.get"}`, ""},
+		{"vault.example.com", 5, `{"origin":"https:\/\/vault.example.com:7300","x":[1e999],"challenge":"CHALLENGE","type":"webauthn.get"}`, ""},
 		{"vault.example.com", 1, usualClientData, "did not verify its user"},
 		{"vault.example.com", 4, usualClientData, "did not verify its user"},
 		{"example.com", 5, usualClientData, "not made on a page"},

@@ -52,7 +52,8 @@ func newOffice(t *testing.T) *office {
 	t.Cleanup(chat.Close)
 	o.c.Run(t, `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=localhost \
 		-addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE -out vault.crt -keyout vault.key`)
-	settings := fmt.Sprintf("webhooks: [{name: chat, format: chat, url: %q, ca: %q}]\n", chat.URL, o.save("chat.crt", chat.Certificate().Raw)) +
+	chatCA := o.save("chat.crt", chat.Certificate().Raw)
+	settings := fmt.Sprintf("webhooks: [{name: chat, format: chat, url: %q, ca: %q}]\n", chat.URL, chatCA) +
 		fmt.Sprintf("host_certificates: [{host: localhost, cert: %s/vault.crt, key: %[1]s/vault.key}]\n", o.c.Dir)
 	o.c.Configure(t, func(rig.Node) string { return settings }, o.c.Nodes[:2]...)
 	o.c.Run(t, "conclave provider add sso --issuer "+p.URL+` --ca provider.crt --audience conclave --scope email --identity-claim email

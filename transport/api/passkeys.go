@@ -51,7 +51,9 @@ func assertionToPB(a *warrant.Assertion) *vaultpb.PasskeyAssertion {
 	if a == nil {
 		return nil
 	}
-	return &vaultpb.PasskeyAssertion{PublicKey: a.Key, Signature: a.Signature, AuthenticatorData: a.AuthenticatorData, ClientData: a.ClientData}
+	return &vaultpb.PasskeyAssertion{
+		PublicKey: a.Key, Signature: a.Signature, AuthenticatorData: a.AuthenticatorData, ClientData: a.ClientData,
+	}
 }
 
 func assertionFromPB(a *vaultpb.PasskeyAssertion) *warrant.Assertion {
