@@ -90,12 +90,14 @@ func (o *office) enrol(device, approve string) *browser.Browser {
 	b.Fill("Name of the passkey", device)
 	b.Click("Create a passkey")
 	b.Await("Withdraw")
+	look(b, "request-add-passkey")
+	id := o.find(`passkey (\w{20}) approve as sso/kim`, b.Text())
 	o.c.Run(o.T, strings.Replace(strings.TrimSpace(approve), "ID", o.find(`id=(\w+)`, b.URL()), 1)+" --yes")
 	b.Await("until you execute it")
 	b.Click("Execute")
 	b.Await("executed")
 	b.Open(o.origin + "/console/passkeys")
-	b.Await(device + " approves for finance")
+	await(b, device+" approves for finance", id)
 	return b
 }
 
@@ -140,6 +142,7 @@ func TestPasskeys(t *testing.T) {
 	phone, laptop := o.enrol("phone", approve), o.enrol("laptop", approve)
 	look(phone, "passkeys")
 	manual.Next("--passkeys 1")
+	classesAndWalletsOptIn(t, c)
 	id, page := o.destruction("old/ledger")
 	_, otherPage := o.destruction("old/cookies")
 
@@ -192,6 +195,16 @@ func TestPasskeys(t *testing.T) {
 	}
 	phone.Open(o.origin + "/console/passkeys")
 	phone.Await("You have none")
+}
+
+func classesAndWalletsOptIn(t *testing.T, c *rig.Cluster) {
+	const rules = `{period: 24h, approvers: {group: finance, count: 2, passkeys: 1}, chains: [{chain_id: 1,
+		fees: {per_transaction: "1", per_period: "1"}, limits: [{asset: ETH, to: any, per_period: "1"}]}]}`
+	c.Run(t, `conclave class create root --from standard --approval use:2:finance:passkeys=1
+		conclave class get root -o yaml >root.yaml; conclave class update root --file root.yaml
+		conclave approval list -o json | jq -e '.items[] | select(.class == "root") | .passkeys == 1'
+		echo '`+strings.Join(strings.Fields(rules), " ")+`' >rules.yaml; conclave wallet create hot --chain ethereum --rules rules.yaml
+		conclave wallet rules hot | grep 'passkeys: 1'`)
 }
 
 // verifyFromTheLog checks a passkey's approval as an auditor does, with nothing but the events.

@@ -3,8 +3,8 @@
 // It has no rights of its own and decides nothing. A page calls the API with the visitor's credential. It first asks what the visitor may do (visit.may), so that looking
 // leaves no refusals in the logs. What it says of a status or a change comes from package advice, as on the command line.
 //
-// A node serves it on its port (New). A person's own machine serves it on loopback, with the credential of the command line (Local); only there is an approval signed
-// with that credential. On a node, an approval needs a passkey (passkeys.go).
+// A node serves it on its port (New). A person's own machine serves it on loopback, with the credential of the command line (Local);
+// only there is an approval signed with that credential. On a node, an approval needs a passkey (passkeys.go).
 //
 //	console.go    the routes, the headers, and what all pages share
 //	session.go    the sealed cookies            login.go      token, certificate, second factor     provider.go  OpenID Connect

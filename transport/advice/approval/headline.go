@@ -147,6 +147,10 @@ func accessAct(command fsm.Command) string {
 		return fmt.Sprintf("let node %s join the cluster", c.Node)
 	case fsm.ResetFactor:
 		return "reset the second factor of " + string(c.Who)
+	case fsm.AddPasskey:
+		return fmt.Sprintf("let passkey %s approve as %s", c.Passkey.ID(), c.Passkey.Holder.Who)
+	case fsm.SetPasskeyAddress:
+		return "set the address for passkeys to " + c.Address
 	case fsm.TrustAuthority:
 		return "trust the identities that " + c.Authority.Name + " vouches for"
 	case fsm.DenyForeign:
