@@ -1,8 +1,10 @@
 package e2e_test
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,6 +26,11 @@ type guided struct {
 	command  []string // the guide's
 	people   map[string]*sitter
 	acts     map[string]int // commands of the page, by who ran them
+	carried  int            // files that went to or came from a custodian
+
+	words   string   // of the request
+	resumes []string // bob's command, if he is to be interrupted
+	inTurn  bool     // bob is interrupted and comes later; otherwise he and alice act at the same moment
 }
 
 func (c *ownCluster) guided(t *testing.T, book *manualtest.Page, here ...string) *guided {
@@ -65,6 +72,7 @@ func (g *guided) crashes(at string) {
 
 func (g *guided) carry(name, from, to string) {
 	g.t.Helper()
+	g.carried++
 	g.operator.must(os.WriteFile(filepath.Join(to, name), read(g.t, filepath.Join(from, name)), 0o600))
 }
 
@@ -77,12 +85,27 @@ func lastFingerprint(t *testing.T, text string) string {
 	return strings.Join(strings.Fields(all[len(all)-1]), "-")
 }
 
-// confirms says yes to a question, which must show the fingerprint that was read out.
-func (o *sitter) confirms(fingerprint string) {
+// hears waits for a question, which must fit the screen and show the words that were read out by the person whom it names.
+func (o *sitter) hears(words, from string) {
 	o.t.Helper()
-	if asked := o.sees(yesOrNo); lastFingerprint(o.t, asked) != fingerprint {
-		o.t.Fatalf("%s was read out, and the question is:\n%s", fingerprint, asked)
+	asked := o.sees(yesOrNo)
+	if wordsIn(o.t, asked) != words || !strings.Contains(strings.Join(strings.Fields(asked), " "), "Did "+from) {
+		o.t.Fatalf("%s read out %q, and the question is:\n%s", from, words, asked)
 	}
+	o.t.Logf("a custodian is asked:\n%s", asked)
+	lines := strings.Split(asked[strings.LastIndex("\n"+asked, "\n"+firstLine(asked)):], "\n")
+	if len(lines) > 24 || slices.ContainsFunc(lines, func(l string) bool { return len(strings.TrimSpace(l)) > 80 }) {
+		o.t.Errorf("this does not fit 80 x 24:\n%s", asked)
+	}
+}
+
+// firstLine returns how the question at the end of a text begins.
+func firstLine(text string) string {
+	return regexp.MustCompile(`(?m)^(Cluster |dora is to be|You sign)`).FindString(text)
+}
+
+func (o *sitter) agrees() {
+	o.t.Helper()
 	_, err := o.keys.WriteString("yes\r")
 	o.must(err)
 }
@@ -90,14 +113,27 @@ func (o *sitter) confirms(fingerprint string) {
 // begins starts the guide, and brings it the answers.
 func (g *guided) begins() {
 	g.t.Helper()
-	fingerprint := lastFingerprint(g.t, g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol"))
+	shown := g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol")
+	g.t.Logf("the operator sees:\n%s", shown)
+	g.words = wordsIn(g.t, shown)
 	g.c.admin.refuses(g.t, 1, "another guide is running", g.command...)
-	answer := g.line("conclave custodian answer")
+	answer := g.line("conclave ceremony recover request.txt")
 	for who, person := range g.people {
 		g.carry("request.txt", g.dir, person.dir)
-		person.runs(g.by(who, answer)...).confirms(fingerprint)
+		command := g.by(who, answer)
+		person.runs(command...).hears(g.words, "the operator")
+		person.agrees()
 		person.answers(yesOrNo, "yes") // the lost nodes are off
-		person.ends(0)
+		person.sees("Send " + who + ".answer")
+		person.sees("Waiting for the operator")
+		if g.inTurn && who == "bob" {
+			person.isInterrupted()
+			person.runs(command...).hears(g.words, "the operator")
+			person.agrees()
+			person.sees("You have answered already")
+			person.isInterrupted()
+			g.resumes = command
+		}
 	}
 	g.line("sudo install")
 	g.carry("alice.answer", g.people["alice"].dir, g.dir)
@@ -115,14 +151,10 @@ func (g *guided) rebuilds(first *member, names ...string) {
 	g.line("sudo systemctl")
 	c.nodes, c.admin = []*member{first}, c.admin.at(first.api)
 	c.start(t, first)
-	dora := lastFingerprint(t, g.operator.sees("Step 3 of 5"))
-	complete := g.line("conclave ceremony recover")
-	for _, who := range []string{"alice", "bob"} {
-		g.carry("plan.txt", g.dir, g.people[who].dir)
-		g.people[who].runs(g.by(who, complete)...).confirms(dora)
-		if who == "alice" {
-			g.crashes("Appointing dora has alice; needs 1 of bob, carol")
-		}
+	if g.inTurn {
+		g.crashes("Appointing dora has alice; needs 1 of bob, carol")
+		g.people["bob"].runs(g.resumes...).hears(g.words, "the operator")
+		g.people["bob"].agrees()
 	}
 	g.crashes(names[1] + ": its token is in")
 	c.admin.refuses(t, 4, "was revoked", "key", "list")
@@ -133,25 +165,28 @@ func (g *guided) rebuilds(first *member, names ...string) {
 	for _, name := range names {
 		n, flags := c.bareMachine(t, name)
 		token := read(t, filepath.Join(g.dir, name+".token"))
-		shown = append(shown, lastFingerprint(t, c.admin.input(token).ok(t, append(g.by("operator", join), flags...)...).out))
+		shown = append(shown, wordsIn(t, c.admin.input(token).ok(t, append(g.by("operator", join), flags...)...).out))
 		c.nodes = append(c.nodes, n)
 	}
 	g.people["alice"].sees("the operator to start")
 	for _, n := range c.nodes[1:] {
 		c.start(t, n)
 	}
-	for _, who := range []string{"alice", "bob"} {
-		for _, fingerprint := range shown {
-			g.people[who].confirms(fingerprint)
-		}
-		if who == "alice" {
+	alice, bob := g.people["alice"], g.people["bob"]
+	for i, words := range shown {
+		alice.hears(words, "the operator")
+		bob.hears(words, "the operator")
+		alice.agrees()
+		if g.inTurn && i == len(shown)-1 {
 			g.crashes("The roster has alice")
 		}
+		bob.agrees()
 	}
 	for _, person := range g.people {
 		person.ends(0, "Unsealed: m1, m2, m3. Your part is done")
 	}
-	g.operator.ends(0, "The cluster is running again", "conclave key release")
+	g.operator.ends(0, "The cluster is running again", "absent at the end: carol. Their", "conclave key release")
+	t.Logf("the operator saw:\n%s\nalice saw:\n%s", g.operator.screen, alice.screen)
 	for line := range strings.Lines(g.operator.screen) {
 		if m := exportLine.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
 			c.admin = c.admin.with(m[1], m[2])
@@ -180,12 +215,59 @@ func (g *guided) signs(commands int) {
 	for _, n := range g.acts {
 		commands -= n
 	}
-	if commands != 0 || g.acts["alice"] != 2 || g.acts["bob"] != 2 {
-		t.Errorf("commands by person: %v", g.acts)
+	if commands != 0 || g.acts["alice"] != 1 || g.acts["bob"] != 1 || g.carried != 2*len(g.people) {
+		t.Errorf("commands by person: %v; %d files to and from custodians", g.acts, g.carried)
 	}
 	c.back(t)
 	c.signsEverywhere(t)
 	g.people["alice"].runs("unseal", "--identity", "alice.identity").ends(0) // her file has the new addresses
+
+	carol := newSitter(t) // was absent, and is asked nothing
+	carol.runs("ceremony", "recover", filepath.Join(g.dir, "request.txt"), "--identity", c.custodian("carol")).ends(0, "Your part is done")
+	carol.runs("unseal", "--identity", c.custodian("carol")).ends(0)
+}
+
+// again has a second incident, with all the files of the first still lying where they were.
+func (g *guided) again(last *member) {
+	t, c, alice := g.t, g.c, g.people["alice"]
+	t.Helper()
+	key, answer := read(t, filepath.Join(g.dir, "admin", "dora.key")), read(t, filepath.Join(alice.dir, "alice.answer"))
+	c.stop(t, last)
+	c.admin.refuses(t, 1, "the cluster is not lost", g.command...)
+	read(t, filepath.Join(g.dir, "finished")) // nothing was moved
+	for _, n := range c.nodes[1:] {
+		c.dies(t, n)
+	}
+	c.nodes = c.nodes[:1]
+	command := slices.Clone(g.command[:slices.Index(g.command, "--add-nodes")])
+	shown := g.operator.runs(command...).sees("needs 2 of alice, bob, carol")
+	if words := wordsIn(t, shown); words == g.words || !strings.Contains(shown, "earlier-1") {
+		t.Fatalf("the second incident:\n%s", shown)
+	}
+	if !bytes.Equal(read(t, filepath.Join(g.dir, "earlier-1", "admin", "dora.key")), key) ||
+		bytes.Equal(read(t, filepath.Join(g.dir, "admin", "dora.key")), key) {
+		t.Error("the earlier administrator's key was lost, or is used again")
+	}
+	takePart := func(request, who string) []string {
+		return []string{"ceremony", "recover", request, "--identity", who + ".identity"}
+	}
+	for who, person := range g.people {
+		person.runs(append(takePart(filepath.Join(g.dir, "request.txt"), who), "--batch", "--give-up", "m1,m2", "--fingerprint",
+			wordsIn(t, shown))...).sees("is now " + who + ".answer.earlier-1")
+		person.sees("Send " + who + ".answer")
+		g.carry(who+".answer", person.dir, g.dir)
+	}
+	if !bytes.Equal(read(t, filepath.Join(alice.dir, "alice.answer.earlier-1")), answer) {
+		t.Error("the earlier answer was lost")
+	}
+	g.operator.sees("Step 2 of 5")
+	c.start(t, last)
+	for _, person := range g.people {
+		person.ends(0, "Your part is done")
+	}
+	g.operator.ends(0, "dora is an administrator", "absent at the end: carol. Their")
+	alice.runs(takePart("request.txt", "alice")...).ends(2, "from an earlier recovery")
+	c.admin.ok(t, "key", "release", "--all")
 }
 
 // TestGuidedRecoveryMixesWithSingleSteps also covers an administrator whose key stays elsewhere, scripts, and mistakes.
@@ -198,7 +280,12 @@ func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
 	c.dies(t, c.nodes[1])
 	c.stop(t, last)
 	c.nodes, c.admin = []*member{last}, c.admin.at(last.api)
-	dora := c.admin.field(t, "key_sha256", "pki", "request", "--name", "dora")
+	var made struct {
+		Key   string `json:"key_sha256"`
+		Words string `json:"key_words"`
+	}
+	c.admin.document(t, &made, "pki", "request", "--name", "dora")
+	dora := made.Key
 	plain := []string{"recover", "--config", last.config(), "--reason", "a fire"}
 	with := func(flags ...string) []string { return slices.Concat(plain, flags) }
 	operator := &sitter{t: t, dir: c.admin.dir}
@@ -234,13 +321,17 @@ func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
 	operator.runs(guide...).sees("Step 3 of 5")
 
 	complete := []string{"ceremony", "recover", "work/plan.txt", "--identity", "alice.identity", "--batch", "--fingerprint", dora}
-	c.admin.refuses(t, 2, "the plan comes later", swap(complete, "work/plan.txt", "work/request.txt")...)
+	c.admin.refuses(t, 2, "the plan comes later", swap(complete, "work/plan.txt", "request.txt")...)
+	c.admin.refuses(t, 1, "as you gave them", swap(complete, "work/plan.txt", "work/request.txt")...)
 	c.admin.refuses(t, 1, "as you gave it", swap(complete, dora, strings.Repeat("ab", 32))...)
 	alice := &sitter{t: t, dir: c.admin.dir}
 	alice.runs(complete...).sees("Waiting for other custodians to appoint dora")
 	alice.must(alice.cmd.Signal(syscall.SIGINT))
 	alice.ends(6, "to resume")
-	c.admin.ok(t, swap(complete, "alice.identity", "bob.identity")...)
+	bob := &sitter{t: t, dir: c.admin.dir}
+	bob.runs("ceremony", "recover", "work/request.txt", "--identity", "bob.identity").hears(made.Words, "dora")
+	bob.agrees()
+	bob.ends(0)
 	c.admin.ok(t, complete...)
 	operator.ends(0, "Send them work/admin/dora.crt", "Add nodes")
 	c.admin = c.admin.with("CONCLAVE_CERT", "work/admin/dora.crt").with("CONCLAVE_KEY", "dora.key")

@@ -76,7 +76,7 @@ func TestMostNodesAreLost(t *testing.T) {
 	c.admin.refuses(t, 2, "--reason and --out are needed", "recover", "--config", last.config())
 	g.begins()
 	g.rebuilds(last, "m1", "m2")
-	g.signs(9)
+	g.signs(7)
 
 	if err := os.Rename(kept, found.data()); err != nil { // somebody found it, and switches it on
 		t.Fatal(err)
@@ -85,6 +85,7 @@ func TestMostNodesAreLost(t *testing.T) {
 		c.admin.refuses(t, 1, "can never come back as it was", "server", "--config", found.config())
 	}
 	c.healthy(t)
+	g.again(last)
 }
 
 // TestAllIsLost: what is left of three nodes is a backup, and a file with what was revoked since. Another machine goes on with them.
@@ -133,6 +134,8 @@ func TestAllIsLost(t *testing.T) {
 	g.operator.runs(g.command...).sees("has signed another request")
 	g.operator.must(g.operator.cmd.Signal(syscall.SIGINT))
 	g.operator.ends(6)
+	g.inTurn = true
+	move(t, filepath.Join(c.admin.dir, "bob.rehearsed"), filepath.Join(g.people["bob"].dir, "bob.answer"))
 	g.begins()
 	g.rebuilds(first, "m2", "m3")
 	if log := string(read(t, filepath.Join(g.dir, "recovery.log"))); !strings.Contains(log, "applied again: key.compromise of key/stolen") {
@@ -143,7 +146,7 @@ func TestAllIsLost(t *testing.T) {
 			t.Errorf("%s is left behind: %v", secret, err)
 		}
 	}
-	g.signs(10)
+	g.signs(8)
 	if state := c.admin.field(t, "versions.0.state", "key", "get", "stolen"); state != "compromised" {
 		t.Errorf("the stolen key is %s", state)
 	}
@@ -165,7 +168,9 @@ func (c *ownCluster) rehearses(t *testing.T) {
 	doc.Node = "spare"
 	doc.write(t, spare)
 	here := []string{"spare.yaml", spare.config()}
-	c.answered(t, book, c.admin.ok(t, book.Args("restore", here...)...))
+	ask := book.Args("restore", here...)
+	c.answered(t, book, c.admin.ok(t, ask...))
+	c.admin.refuses(t, 1, "waiting for the answers to it", ask...)
 	var done struct {
 		Keys   int   `json:"keys"`
 		Opened int   `json:"versions_opened"`
@@ -182,6 +187,11 @@ func (c *ownCluster) rehearses(t *testing.T) {
 		if err := os.Rename(filepath.Join(c.admin.dir, who+".answer"), filepath.Join(c.admin.dir, who+".rehearsed")); err != nil {
 			t.Fatal(err)
 		}
+	}
+	earlier := read(t, filepath.Join(c.admin.dir, "request.txt"))
+	if said := c.admin.ok(t, ask...).errors; !strings.Contains(said, "is now request.txt.earlier-1") ||
+		string(read(t, filepath.Join(c.admin.dir, "request.txt.earlier-1"))) != string(earlier) {
+		t.Errorf("the next rehearsal: %s", said)
 	}
 	if err := os.Remove(filepath.Join(c.admin.dir, "request.txt")); err != nil {
 		t.Fatal(err)

@@ -27,11 +27,39 @@ func Answer(who *Holder, request []byte, known Knowledge, say Progress) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	say.lines(r.Describe())
-	if err := r.Timely(time.Now()); err != nil {
+	if err := known.Compare(r, say); err != nil {
 		return nil, err
 	}
-	if err := known.agrees(r, who.Identity, say); err != nil {
+	return known.Sign(who, r, say)
+}
+
+// Compare shows a request, and establishes that it is the one on the operator's screen.
+func (k Knowledge) Compare(r epoch.Request, say Progress) error {
+	say.lines(r.Describe())
+	if err := r.Timely(time.Now()); err != nil {
+		return fmt.Errorf("%w. If this file is from an earlier incident, ask the operator for the current one", err)
+	}
+	mark := r.Node().Fingerprint()
+	switch {
+	case k.Fingerprint == "" && r.Plan == nil: // release 0.3 shows the operator no words
+		return k.question("%s, or the fingerprint above?", wordsQuestion(r))
+	case k.Fingerprint == "":
+		return k.question("%s?", wordsQuestion(r))
+	case !ceremony.IsFingerprint(k.Fingerprint, r.Digest()) && !ceremony.IsFingerprint(k.Fingerprint, mark):
+		return fmt.Errorf("%w: the request has the words %q, and its node has the fingerprint %s, not %s: nothing was signed",
+			ErrShown, ceremony.Words(r.Digest(), " "), mark.Spoken("-"), k.Fingerprint)
+	}
+	return nil
+}
+
+// wordsQuestion lacks its question mark.
+func wordsQuestion(r epoch.Request) string {
+	return fmt.Sprintf("The verification words of this request are:\n\n%s\n\nDid the operator of %s read you the same words", r.Words(), r.Node().ID)
+}
+
+// Sign is the rest of Answer, after Compare.
+func (k Knowledge) Sign(who *Holder, r epoch.Request, say Progress) ([]byte, error) {
+	if err := k.agrees(r, who.Identity, say); err != nil {
 		return nil, err
 	}
 	if r.Migrates() {
@@ -51,7 +79,7 @@ func Answer(who *Holder, request []byte, known Knowledge, say Progress) ([]byte,
 
 func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress) error {
 	given := texts(r.GivenUp())
-	mark, node := r.Node().Fingerprint(), r.Node().ID
+	node := r.Node().ID
 	if later := who.Later(r.Roster().ClusterID, r.Known()); later != nil && !r.Rehearsal {
 		say.sayf("Warning: the cluster's nodes have changed. The request has roster version %d, but you have seen version %d, with the nodes "+
 			"%s. These must be permanently off too, even if a name is the same.",
@@ -71,15 +99,6 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 			}
 		}
 		given = append(given, slices.DeleteFunc(texts(later.Nodes), func(id string) bool { return slices.Contains(given, id) || r.Generation == 0 && id == string(node) })...)
-	}
-	switch {
-	case k.Fingerprint == "":
-		if err := k.question("The fingerprint of node %s in the request is%sDoes its machine itself show the same?", node, spoken(mark)); err != nil {
-			return err
-		}
-	case !ceremony.IsFingerprint(k.Fingerprint, mark):
-		return fmt.Errorf("%w: the node in the request has the fingerprint %s, not %s: nothing was signed",
-			ErrShown, mark.Spoken("-"), k.Fingerprint)
 	}
 	switch {
 	case len(k.GivenUp) == 0 && len(given) > 0:

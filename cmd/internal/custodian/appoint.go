@@ -124,13 +124,28 @@ func (f appointment) agree(ctx context.Context) (*vaultpb.Ceremony, error) {
 			return nil, fmt.Errorf("%w: the certificate would be valid for %d days instead of the usual %d: ask the custodian who started "+
 				"the ceremony why. To accept that, pass the same --ttl %dh", ErrCeremony, days, usualDays, days*24)
 		}
+		if f.o.guided.agreed && f.expected(open) {
+			return open, nil
+		}
 		err = f.asks(ctx, f.question(open), func(ctx context.Context, t talk) error { return f.still(ctx, t, open) })
+		if err == nil && open == nil { // another custodian may have started it meanwhile
+			if open, err = f.find(ctx, f.matter()); err == nil && !f.expected(open) {
+				err = errBegun
+			}
+		}
 		if errors.Is(err, errBegun) {
 			f.say.sayf("%v; check the certificate's expiry date, and answer again", err)
 			continue
 		}
 		return open, err
 	}
+}
+
+// expected reports that an appointment has the terms that this program shows and proposes when none is open.
+func (f appointment) expected(open *vaultpb.Ceremony) bool {
+	life := cmp.Or(f.who.Life, warrant.DefaultLife)
+	off := open.GetAppointment().GetRecord().GetNotAfter().AsTime().Sub(f.o.Now().Add(life))
+	return open == nil || off.Abs() <= min(day, life/10)
 }
 
 func (f appointment) question(open *vaultpb.Ceremony) string {
@@ -152,8 +167,8 @@ func (f appointment) question(open *vaultpb.Ceremony) string {
 	if f.who.Sole {
 		role = "the only administrator: the certificates of all others will be revoked"
 	}
-	return fmt.Sprintf("%[1]s is to be %[7]s.\n\n  Until: %[2]s\n  Who must sign: any %[3]d of %[4]s\n  Signed so far: %[5]s\n  SHA-256 of the key of %[1]s:%[6]sDid %[1]s read you the same two lines, in person or by telephone?",
-		f.who.Name, lasts, f.roster.Threshold, CustodianNames(f.roster), signed, spoken(f.who.Key), role)
+	return fmt.Sprintf("%s is to be %s.\n\n  Until: %s\n  Who must sign: any %d of %s\n  Signed so far: %s\n%s", f.who.Name, role, lasts,
+		f.roster.Threshold, CustodianNames(f.roster), signed, cmp.Or(f.o.guided.keyQuestion, keyInDigits(f.who, f.who.Name)))
 }
 
 // lifeOf is for how many days an open appointment is; 0: there is none.
@@ -172,7 +187,7 @@ const (
 // still says whether the ceremony about which a person was asked is open, and has the same content. Enough others may have signed.
 func (f appointment) still(ctx context.Context, t talk, asked *vaultpb.Ceremony) error {
 	if asked == nil {
-		if begun, err := t.find(ctx, f.matter()); err != nil || begun == nil {
+		if begun, err := t.find(ctx, f.matter()); err != nil || f.expected(begun) {
 			return err
 		}
 		return errBegun
@@ -196,7 +211,8 @@ func (f appointment) usable(c *vaultpb.Ceremony) bool {
 		return true
 	case string(fsm.PhaseDone):
 		_, differs := f.check(c)
-		return differs == nil && c.GetAppointment().GetRecord().GetNotAfter().AsTime().After(f.o.Now())
+		current := c.GetRoster().GetVersion() >= f.o.guided.since
+		return differs == nil && current && c.GetAppointment().GetRecord().GetNotAfter().AsTime().After(f.o.Now())
 	}
 	return false
 }

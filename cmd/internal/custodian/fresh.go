@@ -179,6 +179,9 @@ func (t talk) compared(ctx context.Context, q nodeQuestion) error {
 
 // shows asks whether a machine itself has the keys.
 func (t talk) shows(ctx context.Context, q nodeQuestion) error {
+	if t.o.guided.active {
+		return t.readByOperator(ctx, q)
+	}
 	err := t.asks(ctx, fmt.Sprintf("%sNode %s is to get shares. The fingerprint of the keys of node %[2]s is%[3]sDoes \"conclave health --config FILE\" on its machine show the same?", q.about, q.node.ID, spoken(q.node.Fingerprint())), q.still)
 	if err != nil {
 		return fmt.Errorf("the keys of node %s: %w", q.node.ID, err)

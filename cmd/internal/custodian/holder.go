@@ -250,7 +250,11 @@ type directed struct {
 
 // Cluster implements cli.Invited.
 func (d directed) Cluster() (addresses []string, authority []byte) {
-	return d.to.Addresses, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: d.to.Authority})
+	der := d.to.Authority
+	if len(der) == 0 {
+		der = standInCA(d.to.ClusterID)
+	}
+	return d.to.Addresses, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 // LearnAddresses replaces the addresses that the identity file has for a cluster, if it has any.

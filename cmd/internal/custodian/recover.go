@@ -18,6 +18,10 @@ import (
 // and questions. What is due follows from the cluster's state, so a second run continues where the first one stopped.
 type Recovery struct {
 	Plan epoch.Plan
+	// Request is the request that the plan came with, or nil if it came in a file of its own.
+	Request *epoch.Request
+	// Compared means that the custodian has confirmed the request's verification words.
+	Compared bool
 	// Administrator is the candidate of the plan, or nil.
 	Administrator *Candidate
 	// Appointing are the options for the appointment, and Options those for everything else.
@@ -35,6 +39,10 @@ func (r Recovery) Complete(ctx context.Context, conn grpc.ClientConnInterface, h
 	}
 	f := &recoveryFlow{
 		Recovery: r, talk: newTalk(vaultpb.NewCeremoniesClient(conn), r.Options, say), cluster: vaultpb.NewClusterClient(conn), holder: h,
+		heard: map[string]bool{},
+	}
+	if err := f.checkEpoch(ctx); err != nil {
+		return fsm.Roster{}, err
 	}
 	for told := ""; ; {
 		s, err := readStanding(ctx, f.talk, h)
@@ -61,6 +69,9 @@ type recoveryFlow struct {
 	cluster vaultpb.ClusterClient
 	holder  *Holder
 
+	since     uint32          // the version of the plan's roster
+	heard     map[string]bool // see guidance
+	signed    bool            // an appointment was confirmed and signed
 	appointed bool
 	started   bool          // all new nodes were seen running
 	joinedAt  uint64        // an index at which all of them were members
@@ -68,12 +79,16 @@ type recoveryFlow struct {
 	givenTo   [32]byte      // hash of the roster whose nodes got it
 }
 
+// versionIn returns the version of the plan's roster, or 0 if a chain lacks it.
+func (r Recovery) versionIn(chain []fsm.Roster) uint32 {
+	return uint32(slices.IndexFunc(chain, func(in fsm.Roster) bool { return fsm.RosterHash(in) == r.Plan.Roster }) + 1)
+}
+
 // advance does what is due, and returns what it waits for; empty when nothing is left.
 func (f *recoveryFlow) advance(ctx context.Context, s standing) (awaited string, err error) {
-	planned := slices.ContainsFunc(s.chain, func(r fsm.Roster) bool { return fsm.RosterHash(r) == f.Plan.Roster })
-	if !planned || s.clusterID() != f.Plan.Contact.ClusterID {
+	if f.since = f.versionIn(s.chain); f.since == 0 || s.clusterID() != f.Plan.Contact.ClusterID {
 		return "", fmt.Errorf("%w: the node that answers is not of the recovery in the plan: check --addr and CONCLAVE_ADDR, "+
-			"and ask the operator for the current plan", ErrShown)
+			"and ask the operator for the current file", ErrShown)
 	}
 	sealed, err := f.unseal(ctx, s)
 	if err != nil {
@@ -124,19 +139,31 @@ func (f *recoveryFlow) appoint(ctx context.Context) (awaited string, err error) 
 	if f.Administrator == nil || f.appointed {
 		return "", nil
 	}
-	open, err := f.common(ctx, appointment{talk: f.talk, who: *f.Administrator}.matter())
+	t := f.talk
+	t.o.guided.since = f.since
+	open, err := f.common(ctx, appointment{talk: t, who: *f.Administrator}.matter())
 	if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
 		return "", err
 	}
 	if !f.among(open.GetAppointment().GetSignatures()) {
 		o := f.Appointing
 		o.Ceremony = open.GetId()
+		// One confirmation starts at most one ceremony, so that an appointment which somebody aborts does not come back by itself.
+		agreed := f.signed && open != nil || !f.signed && f.vouched()
+		o.guided = guidance{active: true, since: f.since, keyQuestion: f.keyQuestion(), agreed: agreed}
 		open, err = Appoint(ctx, f.api, []*Holder{f.holder}, *f.Administrator, o, f.say)
+		f.signed = true
 		if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
 			return "", err
 		}
 	}
 	return "other custodians to appoint " + f.Administrator.Name, nil
+}
+
+// vouched reports that the words which the custodian compared also settle the administrator's key. A key that its owner generated needs
+// the owner's word, because it could have been replaced on its way to the operator.
+func (f *recoveryFlow) vouched() bool {
+	return f.Compared && f.Plan.KeyMaker == epoch.ByOperator && f.Request.Timely(f.o.Now()) == nil
 }
 
 func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, err error) {
@@ -160,7 +187,7 @@ func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, e
 		return awaited, err
 	}
 	o := f.o
-	o.Ceremony = open.GetId()
+	o.Ceremony, o.guided = open.GetId(), guidance{active: true, heard: f.heard, joins: open != nil}
 	_, err = Roster(ctx, f.api, []*Holder{f.holder}, change, o, f.say)
 	if err == nil || errors.Is(err, SaidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, f.Interrupted) {
 		return awaited, err

@@ -89,6 +89,8 @@ type Options struct {
 	NoWait bool
 	// Script: no person reads what is shown, and flags are the answers.
 	Script bool
+
+	guided guidance
 }
 
 func (o Options) ask(ctx context.Context, question string) error {

@@ -4,5 +4,7 @@
 // as without it. It stores no position. The next step follows from the files in its directory, the data directory and the node's
 // report, so it can be killed at any point, and any step can be done by hand instead.
 //
+// What an earlier incident left in the directory is moved into a subdirectory, but only once the node has made a new request.
+//
 // It never starts the server, which belongs to the supervisor, and never releases a key, which needs a person's review.
 package guide

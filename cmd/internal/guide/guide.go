@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
@@ -57,6 +59,10 @@ type Guide struct {
 	admin   *administrator // nil: nobody is appointed
 	out     io.Writer
 
+	restores bool
+	log      *os.File
+	logStart int64 // its size before this run
+
 	cfg     config.Config
 	request *epoch.Request // nil: none was made yet
 	shown   string         // the last status, which is not repeated
@@ -84,7 +90,11 @@ func New(o Options, out io.Writer) (*Guide, error) {
 }
 
 // Requested reports whether a request for the custodians exists. From then on, the node's settings must be kept.
-func (g *Guide) Requested() bool { return exists(g.path(requestFile)) }
+func (g *Guide) Requested() bool {
+	_, err := datadir.KeptRequest(g.cfg.DataDir)
+	_, member := datadir.LoadMembership(g.cfg.DataDir)
+	return g.cfg.DataDir != "" && (err == nil || member == nil)
+}
 
 // run has begin start the epoch, unless an earlier run did, and then follows the cluster until it is whole.
 func (g *Guide) run(ctx context.Context, cfg config.Config, begin func(log io.Writer) error) (err error) {
@@ -103,6 +113,13 @@ func (g *Guide) run(ctx context.Context, cfg config.Config, begin func(log io.Wr
 	if errors.Is(filelock.Try(log), filelock.ErrHeld) {
 		return fmt.Errorf("another guide is running in %s: use that one, or stop it first", g.options.Dir)
 	}
+	g.log = log
+	if g.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
+		return err
+	}
+	if err := g.readRequest(ctx); err != nil {
+		return err
+	}
 	if !g.hasBegun(ctx) {
 		if err := begin(io.MultiWriter(log, g.out)); err != nil {
 			return err
@@ -114,7 +131,7 @@ func (g *Guide) run(ctx context.Context, cfg config.Config, begin func(log io.Wr
 	return wholefile.Replace(g.path(finishedFile), nil)
 }
 
-// openDirectory creates the directory, or reads the request that an earlier run left in it.
+// openDirectory creates the directory, or checks that it is private.
 func (g *Guide) openDirectory() error {
 	dir := g.options.Dir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -124,15 +141,11 @@ func (g *Guide) openDirectory() error {
 	if err != nil {
 		return err
 	}
-	// Anyone who can write here can replace the key whose fingerprint the operator reads to the custodians.
+	// Anyone who can write here can replace the key whose words the operator reads to the custodians.
 	if owner, ok := system.InodeOf(info); info.Mode().Perm()&0o022 != 0 || ok && owner.UID != os.Geteuid() {
 		return invalid(fmt.Sprintf("other users can write to %s: give --guide a new directory, or one that only you can write to", dir))
 	}
-	if info, err := os.Stat(g.path(finishedFile)); err == nil {
-		return kind.New(kind.AlreadyExists, fmt.Sprintf("the recovery in %s finished at %s; for another one, give --guide a new directory",
-			dir, fsm.TimeOf(info.ModTime())), nil)
-	}
-	return g.readRequest()
+	return nil
 }
 
 // await shows the status that look returns whenever it changes, until it is empty.
@@ -193,7 +206,15 @@ func (g *Guide) tally(done []fsm.CustodianName) string {
 
 func (g *Guide) path(name string) string { return filepath.Join(g.options.Dir, name) }
 
-func (g *Guide) say(text string) { _, _ = fmt.Fprintln(g.out, text) } // an error would have to go to the same stream
+// say breaks lines that are wider than the terminal, except those that are meant for a shell.
+func (g *Guide) say(text string) {
+	for line := range strings.SplitSeq(text, "\n") {
+		if !strings.HasPrefix(line, "export ") {
+			line = cli.Fit(g.out, line)
+		}
+		_, _ = fmt.Fprintln(g.out, line) // an error would have to go to the same stream
+	}
+}
 
 func invalid(why string) error { return kind.New(kind.InvalidArgument, why, nil) }
 

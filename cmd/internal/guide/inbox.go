@@ -25,8 +25,7 @@ type inbox struct {
 func (g *Guide) readInbox() (in inbox, _ error) {
 	entries, err := os.ReadDir(g.options.Dir)
 	for _, e := range entries {
-		name := strings.TrimSuffix(e.Name(), ".txt") // which mail programs and editors add
-		if !strings.HasSuffix(name, answerSuffix) {
+		if !isAnswer(e.Name()) {
 			continue
 		}
 		who, err := g.author(e)
@@ -40,6 +39,11 @@ func (g *Guide) readInbox() (in inbox, _ error) {
 		}
 	}
 	return in, err
+}
+
+// isAnswer allows for the ending that mail programs and editors add.
+func isAnswer(name string) bool {
+	return strings.HasSuffix(strings.TrimSuffix(name, ".txt"), answerSuffix)
 }
 
 // author returns the custodian whose signatures of the request are in a file.

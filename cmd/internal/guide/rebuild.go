@@ -12,8 +12,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -55,9 +53,9 @@ func (g *Guide) advance(ctx context.Context, report nodesocket.EpochReport) (str
 		return status, err
 	}
 	if slices.ContainsFunc(g.nodes, func(id fsm.NodeID) bool { return !report.Members[id].InRoster }) {
-		// The fingerprints are not shown here. Custodians compare the cluster's record with the machines, and not with itself.
+		// The words are not shown here. Custodians compare the cluster's record with the machines, and not with itself.
 		return stepAdmit.waitsFor("the custodians to admit "+strings.Join(g.options.Nodes, ", "),
-			"Start each new node, and read out the fingerprint that conclave join showed.",
+			"Start each new node, and read out the words that conclave join showed.",
 			"The roster "+g.tally(report.RosterSigned)), nil
 	}
 	if sealed := g.sealed(report, g.nodes...); len(sealed) > 0 {
@@ -70,17 +68,13 @@ func (g *Guide) advance(ctx context.Context, report nodesocket.EpochReport) (str
 	return "", nil
 }
 
+// publishPlan also writes the plan to a file of its own, which custodians with release 0.3 need.
 func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
-	plan := epoch.Plan{
-		Contact: ceremony.Contact{ClusterID: g.request.Roster().ClusterID, Addresses: []string{g.cfg.API.Advertise}, Authority: report.Authority},
-		Roster:  fsm.RosterHash(g.request.Begin.Roster), Nodes: g.nodes,
+	if err := g.plan(); err != nil {
+		return err
 	}
-	if g.admin != nil {
-		if err := g.admin.prepare(exists(g.path(planFile))); err != nil {
-			return fmt.Errorf("the key of %s: %w", g.admin.name, err)
-		}
-		plan.Administrator = g.admin.request
-	}
+	plan := *g.request.Plan
+	plan.Contact.Authority = report.Authority
 	text, err := plan.Encode()
 	if err != nil {
 		return err
@@ -88,11 +82,12 @@ func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
 	if err := wholefile.Publish(g.path(planFile), text); err != nil {
 		return err
 	}
-	g.say(fmt.Sprintf("\nSend %s to the custodians. %d of them run this, and leave it running:\n"+
-		"  conclave ceremony recover %s --identity FILE", g.path(planFile), g.request.Roster().Threshold, planFile))
+	older := "\nCustodians with Conclave 0.3 need " + g.path(planFile) + "."
 	if g.admin != nil && g.admin.local {
-		g.say(fmt.Sprintf("Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  ")))
+		older += fmt.Sprintf(" Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  "))
 	}
+	g.say(fmt.Sprintf("%s\n\nThe other custodians' commands continue by themselves. Anyone whose command is not running needs %s, and runs:"+
+		"\n%s\n%s", older, g.path(requestFile), custodiansCommand, g.words()))
 	return nil
 }
 
@@ -144,6 +139,20 @@ func (g *Guide) sealed(report nodesocket.EpochReport, nodes ...fsm.NodeID) (line
 	return lines
 }
 
+// absent returns the custodians who took no part in the last step. A custodian's command stores the new addresses only when it ends.
+func (g *Guide) absent(report nodesocket.EpochReport) (names []string) {
+	last := g.nodes
+	if len(last) == 0 {
+		last = []fsm.NodeID{g.cfg.Member().ID}
+	}
+	for _, c := range g.request.Roster().Custodians {
+		if !slices.ContainsFunc(last, func(id fsm.NodeID) bool { return slices.Contains(report.Members[id].Custodians, c.Name) }) {
+			names = append(names, string(c.Name))
+		}
+	}
+	return names
+}
+
 // conclude lists what is left for people to decide.
 func (g *Guide) conclude(report nodesocket.EpochReport) {
 	var addresses []string
@@ -152,6 +161,10 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 	}
 	slices.Sort(addresses)
 	g.say("\nThe cluster is running again. What is left to do:\n  - Give clients the addresses " + strings.Join(addresses, ","))
+	if absent := g.absent(report); len(absent) > 0 {
+		g.say(fmt.Sprintf("  - Send %s to the custodians who were absent at the end: %s. Their identity files still have the old "+
+			"addresses, until they run:\n  %s", g.path(requestFile), strings.Join(absent, ", "), custodiansCommand))
+	}
 	runbook := "most-nodes-are-lost"
 	if g.request.Generation != 0 {
 		runbook = "all-is-lost"

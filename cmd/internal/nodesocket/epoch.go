@@ -35,6 +35,8 @@ type EpochMember struct {
 	InRoster bool
 	Unsealed bool                // it has reported an unseal in this epoch
 	Shares   []fsm.CustodianName // whose shares it has accepted in the open ceremony
+	// Custodians have given it a share in this epoch, or signed the roster in force if that admitted it. A name may occur twice.
+	Custodians []fsm.CustodianName
 }
 
 // EpochAppointment is the progress of one appointment.
@@ -94,6 +96,7 @@ func epochReport(s *fsm.State) EpochReport {
 				m.Shares = append(m.Shares, v.Custodian)
 			}
 		}
+		m.Custodians = custodiansOf(s, n)
 		r.Members[n.ID] = m
 	}
 	for _, c := range s.Ceremonies().All(fsm.PurposeAppointment) {
@@ -114,6 +117,24 @@ func epochReport(s *fsm.State) EpochReport {
 		}
 	}
 	return r
+}
+
+func custodiansOf(s *fsm.State, n fsm.Node) (names []fsm.CustodianName) {
+	begun := s.Cluster().Begun
+	if begun == nil {
+		return nil
+	}
+	if roster, _ := s.Roster(); !n.RosterNode().Equal(begun.Roster.Nodes[0]) && slices.ContainsFunc(roster.Nodes, n.RosterNode().Equal) {
+		names = signers(roster.Signatures)
+	}
+	for _, c := range s.Ceremonies().All(fsm.PurposeUnseal) {
+		for _, v := range c.Verdicts {
+			if c.StartedIndex > begun.Base && v.Node == n.ID && v.Accepted {
+				names = append(names, v.Custodian)
+			}
+		}
+	}
+	return names
 }
 
 func signers(signatures []fsm.RosterSignature) (names []fsm.CustodianName) {

@@ -21,8 +21,10 @@ import (
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/system"
 )
@@ -182,6 +184,8 @@ type HealthReport struct {
 	Status  string `json:"status"`
 	// Fingerprint is of the node's keys, as its own process has them: custodians compare it before they sign a roster with the node.
 	Fingerprint string `json:"fingerprint"`
+	// KeyWords are the fingerprint as verification words.
+	KeyWords string `json:"key_words,omitempty"`
 	// Words are those of each open ceremony that deals shares, or else of the roster in force. A node says only words that stand for its own keys.
 	Words []string `json:"words,omitempty"`
 	// Trouble is why the node uses no keys now; empty: it does.
@@ -229,8 +233,12 @@ func AskHealth(ctx context.Context, cfg config.Config, service string) (HealthRe
 	if _, err := askHealth(ctx, cfg, healthQuestions["serving"]); err != nil {
 		trouble = err.Error()
 	}
+	keyWords := ""
+	if f, ok := fsm.ParseFingerprint(strings.Join(said.Get(fingerprintHeader), "")); ok {
+		keyWords = ceremony.Words(f, " ")
+	}
 	return HealthReport{
-		Trouble: trouble, Words: said.Get(wordsHeader), Logs: strings.Join(said.Get(logsHeader), ""),
+		KeyWords: keyWords, Trouble: trouble, Words: said.Get(wordsHeader), Logs: strings.Join(said.Get(logsHeader), ""),
 		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(),
 		Fingerprint: strings.Join(said.Get(fingerprintHeader), ""), Disk: strings.Join(said.Get(diskHeader), ""),
 	}, nil

@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
@@ -60,7 +59,7 @@ func (m Migration) open() (*fsm.State, token.Token, error) {
 
 // Request writes what the custodians are to sign to a new file.
 func (m Migration) Request(out string) (q epoch.Request, err error) {
-	if err := wholefile.Vacant(out); err != nil {
+	if err := RoomForRequest(m.Config.DataDir, out); err != nil {
 		return q, err
 	}
 	state, t, err := m.open()
@@ -83,7 +82,7 @@ func (m Migration) Request(out string) (q epoch.Request, err error) {
 	if err := datadir.KeepRequest(m.Config.DataDir, q); err != nil {
 		return q, err
 	}
-	return q, writeRequest(q, out)
+	return q, writeRequest(q, out, m.Progress)
 }
 
 // fitsCatalog refuses a token that cannot take over, before the custodians are asked.

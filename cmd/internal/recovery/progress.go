@@ -60,6 +60,9 @@ type KeysMissing struct {
 // Outdated reports a file of restrictions that belongs to an earlier backup, and adds nothing to this one.
 type Outdated struct{ Path string }
 
+// SetAside reports that an earlier request was renamed, to make room for the new one.
+type SetAside struct{ From, To string }
+
 // Lost names the keys that are missing.
 type Lost []LostKey
 
@@ -80,6 +83,7 @@ func (Replayed) event()        {}
 func (NoIncrement) event()     {}
 func (KeysMissing) event()     {}
 func (Outdated) event()        {}
+func (SetAside) event()        {}
 func (Lost) event()            {}
 func (Recounted) event()       {}
 func (Unusable) event()        {}

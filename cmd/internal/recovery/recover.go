@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // WithSurvivor opens what a stopped node has.
@@ -48,11 +47,20 @@ func WithSurvivor(cfg config.Config, do func(*Survivor) error) (err error) {
 	return do(s)
 }
 
-// AskCustodians writes the request for the custodians to the new file out, unless the other members' replies speak against it.
+// AskCustodians is Propose, and writes the request to the file out.
 func (s *Survivor) AskCustodians(ctx context.Context, reason string, complete bool, out string, tell Progress) (epoch.Request, error) {
-	if err := wholefile.Vacant(out); err != nil {
+	if err := RoomForRequest(s.Dir, out); err != nil {
 		return epoch.Request{}, err
 	}
+	r, err := s.Propose(ctx, reason, complete, tell)
+	if err != nil {
+		return r, err
+	}
+	return r, writeRequest(r, out, tell)
+}
+
+// Propose makes the request for the custodians, unless the other members' replies speak against it.
+func (s *Survivor) Propose(ctx context.Context, reason string, complete bool, tell Progress) (epoch.Request, error) {
 	replies := s.Ask(ctx)
 	for _, reply := range replies {
 		tell.of(reply)
@@ -60,20 +68,7 @@ func (s *Survivor) AskCustodians(ctx context.Context, reason string, complete bo
 	if err := s.Judge(replies); err != nil {
 		return epoch.Request{}, err
 	}
-	r, err := s.Request(reason, complete)
-	if err != nil {
-		return r, err
-	}
-	return r, writeRequest(r, out)
-}
-
-// writeRequest writes the request for the custodians to a new file.
-func writeRequest(r epoch.Request, out string) error {
-	text, err := r.Encode()
-	if err != nil {
-		return err
-	}
-	return wholefile.Create(out, text, 0o644)
+	return s.Request(reason, complete)
 }
 
 // readAnswers reads the custodians' files.

@@ -197,6 +197,18 @@ func (r *Restoration) since() []fsm.Roster {
 
 // Request writes what the custodians are to sign.
 func (r *Restoration) Request(reason string, complete, rehearsal bool, out string) (epoch.Request, error) {
+	if err := RoomForRequest(r.cfg.DataDir, out); err != nil {
+		return epoch.Request{}, err
+	}
+	q, err := r.Propose(reason, complete, rehearsal)
+	if err != nil {
+		return q, err
+	}
+	return q, writeRequest(q, out, r.tell)
+}
+
+// Propose is Request without the file.
+func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Request, error) {
 	if err := r.judgeGaps(complete); err != nil {
 		return epoch.Request{}, err
 	}
@@ -213,10 +225,7 @@ func (r *Restoration) Request(reason string, complete, rehearsal bool, out strin
 		Roster: nextRoster(r.saved.Rosters, n.RosterNode()), Expires: expiry(),
 	}}
 	q.Wallets = r.wallets
-	if err := datadir.KeepRequest(r.cfg.DataDir, q); err != nil {
-		return epoch.Request{}, err
-	}
-	return q, writeRequest(q, out)
+	return q, datadir.KeepRequest(r.cfg.DataDir, q)
 }
 
 // Matches reports whether a request was made for this backup and these logs.

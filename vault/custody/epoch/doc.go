@@ -3,7 +3,8 @@
 //
 // A custodian signs the beginning (fsm.BeginEpoch) and its roster. Where a backup has to be opened he also seals his share to the node's exchange key.
 //
-// Once the node runs, a Plan tells the custodians whom to appoint and which nodes to admit.
+// A Plan tells the custodians whom to appoint and which nodes to admit once the node runs. It travels with the request, and one set of
+// verification words covers both.
 //
 // A node of the former epoch is shown the same signatures, with which it stops for good (Succession).
 //

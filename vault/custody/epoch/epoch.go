@@ -48,6 +48,8 @@ type Request struct {
 	Since []fsm.Roster `cbor:"6,keyasint,omitempty"`
 	// Wallets turn a Rehearsal into the recovery of these wallets' private keys. Nothing begins then either.
 	Wallets []fsm.KeyName `cbor:"80,keyasint,omitempty"`
+	// Plan is what follows the epoch in a guided recovery, or nil. See WithPlan.
+	Plan *Plan `cbor:"-"`
 }
 
 // Answer is one custodian's.
@@ -95,7 +97,7 @@ func read(kind string, text []byte, v any) error {
 	if len(text) > MaxFile {
 		return fmt.Errorf("%d bytes, at most %d", len(text), MaxFile)
 	}
-	block, err := textfile.One(text)
+	block, err := textfile.One(unmailed(text))
 	if err != nil || block.Type != kind {
 		return fmt.Errorf("it has no %s, or more than one", kind)
 	}
@@ -113,8 +115,15 @@ func (r Request) Encode() ([]byte, error) {
 	if err := r.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRequest, err)
 	}
-	words := r.Describe() + "\nCustodians look at this file with their own program, which shows what it really says:\n  conclave custodian answer FILE --identity alice.key\n"
-	return armored(requestType, words, r)
+	words := r.Describe() + "\nCustodians look at this file with their own program, which shows what it really says:\n  conclave "
+	if r.Plan == nil {
+		return armored(requestType, words+"custodian answer FILE --identity alice.identity --out alice.answer\n", r)
+	}
+	file, err := armored(requestType, words+"ceremony recover FILE --identity alice.identity\n", r)
+	if err != nil {
+		return nil, err
+	}
+	return postscript{r.Plan.KeyMaker, r.Plan.Contact.Addresses, r.Plan.Administrator, r.Plan.Nodes}.appendTo(file)
 }
 
 // ParseRequest reads a file and checks what can be known without the state: that the rosters are a chain, and the next one follows it. ErrRequest.
@@ -123,6 +132,14 @@ func ParseRequest(text []byte) (Request, error) {
 	err := read(requestType, text, &r)
 	if err == nil {
 		err = r.check()
+	}
+	var p *postscript
+	if err == nil {
+		p, err = readPostscript(text)
+	}
+	if p != nil {
+		r = r.WithPlan(Plan{Contact: ceremony.Contact{Addresses: p.Addresses}, Administrator: p.Administrator, Nodes: p.Nodes, KeyMaker: p.KeyMaker})
+		err = r.checkPlan()
 	}
 	if err != nil {
 		return Request{}, release.Wrap(ErrRequest, err)
@@ -158,7 +175,7 @@ func (r Request) check() error {
 	case r.Rehearsal && r.Generation == 0:
 		return errors.New("only a backup is rehearsed")
 	}
-	return errors.Join(r.checkWallets(), fsm.ValidReason(r.Begin.Reason))
+	return errors.Join(r.checkWallets(), r.checkPlan(), fsm.ValidReason(r.Begin.Reason))
 }
 
 // Timely tells whether the request still counts, by the clock of this machine. Nobody gets a signature that counts longer than Lifetime. ErrRequest.
@@ -228,7 +245,7 @@ func (r Request) Describe() string {
 		say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 		return out.String()
 	}
-	from, lost := "its own disk", "what the nodes that are given up did later, if they did"
+	from, lost := "its own disk", "anything that the nodes which are given up did later"
 	if r.Generation != 0 {
 		from, lost = "a backup", "what the cluster did later"
 	}
@@ -237,9 +254,9 @@ func (r Request) Describe() string {
 	}
 	given := "none"
 	if names := r.GivenUp(); len(names) > 0 {
-		given = fmt.Sprintf("%s: they must be off for good, and can only join again as new machines", strings.Join(texts(names), ", "))
+		given = fmt.Sprintf("%s: they must be permanently off", strings.Join(texts(names), ", "))
 	}
-	keys := "are held until an administrator releases them, because one may have been revoked since; custodians appoint the administrator"
+	keys := "are held until a new administrator releases them"
 	if r.Begin.Complete {
 		keys = "can be used at once: you confirm that nothing was revoked since which is missing here"
 	}
@@ -255,7 +272,10 @@ func (r Request) Describe() string {
 	if r.Generation != 0 {
 		say("your share", "is in your answer. Delete the answer after the restore")
 	}
-	say("until", "%s. If it has not begun by then, your answer is worth nothing", r.Begin.Expires)
+	if r.Plan != nil {
+		say("then you", "%s", r.Plan.describe())
+	}
+	say("until", "%s, when your answer expires", r.Begin.Expires)
 	say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 	return out.String()
 }
@@ -358,6 +378,12 @@ func (r Request) Signed(answers []Answer) (fsm.BeginEpoch, error) {
 		return begin, fmt.Errorf("%w: %d of %d custodians have answered", ErrTooFew, have, need)
 	}
 	return begin, nil
+}
+
+// AnsweredBy reports whether an answer has a custodian's signatures of this request.
+func (r Request) AnsweredBy(a Answer) bool {
+	_, err := r.Signed([]Answer{a})
+	return err == nil || errors.Is(err, ErrTooFew)
 }
 
 // Enough tells whether as many custodians as the threshold have given a share. ErrAnswer, ErrTooFew.

@@ -26,6 +26,8 @@ type Plan struct {
 	Administrator []byte `cbor:"3,keyasint,omitempty"`
 	// Nodes are to be admitted to the roster once they have joined.
 	Nodes []fsm.NodeID `cbor:"4,keyasint,omitempty"`
+	// KeyMaker generated the key in Administrator.
+	KeyMaker KeyMaker `cbor:"-"`
 }
 
 // Encode returns the file. It fails with ErrPlan.
@@ -33,7 +35,11 @@ func (p Plan) Encode() ([]byte, error) {
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPlan, err)
 	}
-	return armored(planType, "Custodians complete the recovery with:\n  conclave ceremony recover FILE --identity alice.identity\n", p)
+	file, err := armored(planType, "Custodians complete the recovery with:\n  conclave ceremony recover FILE --identity alice.identity\n", p)
+	if err != nil || p.KeyMaker == "" {
+		return file, err
+	}
+	return postscript{KeyMaker: p.KeyMaker}.appendTo(file)
 }
 
 // ParsePlan reads a file. It fails with ErrPlan.
@@ -42,6 +48,13 @@ func ParsePlan(text []byte) (Plan, error) {
 	err := read(planType, text, &p)
 	if err == nil {
 		err = p.check()
+	}
+	var more *postscript
+	if err == nil {
+		more, err = readPostscript(text)
+	}
+	if more != nil {
+		p.KeyMaker = more.KeyMaker
 	}
 	if err != nil {
 		return Plan{}, release.Wrap(ErrPlan, err)

@@ -32,6 +32,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
@@ -221,7 +222,7 @@ next to NAME.key.`,
 			sum := sha256.Sum256(parsed.RawSubjectPublicKeyInfo)
 			return e.Print(cli.Object{
 				{Name: "name", Value: name}, {Name: "key", Value: files.Key}, {Name: "request", Value: request},
-				{Name: "key_sha256", Value: hex.EncodeToString(sum[:])},
+				{Name: "key_sha256", Value: hex.EncodeToString(sum[:])}, {Name: "key_words", Value: ceremony.Words(sum, " ")},
 			})
 		},
 	}

@@ -37,6 +37,7 @@ func TestACustodianAnswersWhatHeKnows(t *testing.T) {
 		refusal        string // empty: it is signed
 	}{
 		"all by flags":         {flags: []string{"--fingerprint", mark, "--give-up", "n2", "--complete"}},
+		"the request's words":  {flags: []string{"--fingerprint", r.Words(), "--give-up", "n2", "--complete"}},
 		"all by word":          {answers: []string{"yes", "yes", "yes"}},
 		"another fingerprint":  {flags: []string{"--fingerprint", "0000"}, refusal: mark},
 		"other nodes":          {flags: []string{"--fingerprint", mark, "--give-up", "n3"}, refusal: "n2"},
@@ -120,6 +121,11 @@ func TestACustodianAnswersWhatHeKnows(t *testing.T) {
 	if err := thief.run("custodian", "answer", another, "--identity", p.paths["carol"], "--out", filepath.Join(t.TempDir(), "answer"), "--fingerprint", r.Node().Fingerprint().Spoken("\n"), "--complete",
 		"--give-up", "n1"); err == nil || !strings.Contains(err.Error(), "requesting node n2 was removed") {
 		t.Errorf("a node that was taken out asks: %v", err)
+	}
+
+	// Only an answer is ever moved out of the way.
+	if err := thief.run("custodian", "answer", request, "--identity", p.paths["bob"], "--out", p.paths["bob"]); !isUsage(err) {
+		t.Errorf("the identity file as --out: %v", err)
 	}
 
 	pipe := filepath.Join(dir, "pipe") // it is written to, and not replaced

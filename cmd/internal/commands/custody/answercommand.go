@@ -22,7 +22,8 @@ func answerCommand(env Env) *cobra.Command {
 		Long: "A cluster that has lost most or all of its nodes can continue from one node if a threshold of custodians sign a request. " +
 			"REQUEST is the file that \"conclave recover\", \"conclave restore\" or \"conclave migrate\" wrote on that node's machine.\n\n" +
 			"This command shows the request and asks you to confirm two things that it cannot check:\n\n" +
-			"  - The machine itself shows the same key fingerprint. Have it read to you by telephone.\n  - The abandoned nodes are " +
+			"  - That machine shows the same verification words. Have its operator read them to you by telephone.\n" +
+			"  - The abandoned nodes are " +
 			"permanently off. If they still run, two clusters sign with the same keys.\n\n" +
 			"It also asks if your identity file knows of nodes that joined after the request's state was saved, or if you have already " +
 			"signed for a new epoch on another node.\n\n" +
@@ -44,15 +45,16 @@ func answerCommand(env Env) *cobra.Command {
 				return badUsage("--identity and --out are needed")
 			}
 			defer who.Wipe()
-			if err := wholefile.Vacant(out); err != nil {
-				return badUsage("%v", err)
+			file, err := openAnswerFile(out)
+			if err != nil {
+				return err
 			}
 			known.Ask = func(question string) error { return confirm(env)(cmd.Context(), question) }
 			answer, err := custodian.Answer(who, text, known, func(text string) { warn(env.Stderr(), "%s", text) })
 			if err != nil {
 				return err
 			}
-			if err := wholefile.Create(out, answer, 0o600); err != nil {
+			if err := file.write(env, answer); err != nil {
 				return err
 			}
 			warn(env.Stderr(), "Give %s to the person who sent the request.", out)
@@ -60,14 +62,20 @@ func answerCommand(env Env) *cobra.Command {
 		},
 	}
 	identity.Register(cmd, "the custodian's identity `file`")
-	cmd.Flags().StringVar(&out, "out", "", "new `file` for the answer")
-	cmd.Flags().StringVar(&known.Fingerprint, "fingerprint", "", "`fingerprint` that the node's machine shows (prompts if omitted)")
+	cmd.Flags().StringVar(&out, "out", "", "`file` for the answer; an earlier answer there is renamed")
+	cmd.Flags().StringVar(&known.Fingerprint, "fingerprint", "",
+		"verification `words` of the request, or the fingerprint that the node's machine shows (prompts if omitted)")
+	registerKnowledge(cmd, &known)
+	return cmd
+}
+
+// registerKnowledge adds the flags with which scripts answer the questions about a request.
+func registerKnowledge(cmd *cobra.Command, known *custodian.Knowledge) {
 	listflag.Var(cmd.Flags(), &known.GivenUp, "give-up",
 		"the nodes that are permanently off, exactly as the request lists them (prompts if omitted)")
 	cmd.Flags().StringVar(&known.InsteadOf, "instead-of", "",
 		"the `node` that you signed for earlier, and that does not and will not use that answer (prompts if omitted)")
 	cmd.Flags().BoolVar(&known.Complete, "complete", false, "confirm that the request includes every revocation (prompts if omitted)")
-	return cmd
 }
 
 func readRequest(path string) ([]byte, error) {

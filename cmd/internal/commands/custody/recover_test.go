@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -134,5 +135,107 @@ func TestRecoveryContinuesWhenOthersUnsealFirst(t *testing.T) {
 	}
 	if err := c.completes(t, r, p.open(t, "alice")); err != nil {
 		t.Error(err)
+	}
+}
+
+// The other custodian starts the ceremony while this one is asked, or just after the answer, and then each has their own.
+func TestCustodiansWhoAnswerAtOnceAreAskedOnce(t *testing.T) {
+	for _, about := range []string{"appointment", "roster"} {
+		for _, when := range []string{"during the question", "after the answer"} {
+			t.Run(about+" "+when, func(t *testing.T) {
+				c, p, r := alone(t)
+				dora, bob, own := requested(t, "dora"), []*custodian.Holder{p.open(t, "bob")}, agreeing()
+				own.Ceremony = custodian.Another
+				purpose, starts := fsm.PurposeAppointment, func() (*vaultpb.Ceremony, error) {
+					return custodian.Appoint(within(t), c.as(t, bob[0]), bob, dora, own, nil)
+				}
+				if r.Administrator = &dora; about == "roster" {
+					c.Join("n2")
+					r.Administrator, r.Plan.Nodes, purpose = nil, []fsm.NodeID{"n2"}, fsm.PurposeRoster
+					starts = func() (*vaultpb.Ceremony, error) {
+						return custodian.Roster(within(t), c.as(t, bob[0]), bob, custodian.RosterChange{Admit: []string{"n2"}}, own, nil)
+					}
+				}
+				asked, done := 0, errors.New("done")
+				r.Options.Confirm = func(context.Context, string) (err error) {
+					if asked++; asked == 1 && when == "during the question" {
+						_, err = starts()
+					}
+					return err
+				}
+				r.Appointing = r.Options
+				r.Options.Pause = func(context.Context) error {
+					all := c.state().Ceremonies().All(purpose)
+					if slices.ContainsFunc(all, func(c fsm.Ceremony) bool { return c.Phase == fsm.PhaseDone }) {
+						return done
+					}
+					hers := all[0].ID
+					for { // programs settle on the lowest id, and bob's newest ceremony replaces his earlier one
+						if his, err := starts(); err != nil || his.GetId() < string(hers) {
+							return err
+						}
+					}
+				}
+				if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, done) || asked != 1 {
+					t.Errorf("asked %d times: %v", asked, err)
+				}
+			})
+		}
+	}
+}
+
+func TestAnAppointmentWithOtherTermsIsAskedAboutAgain(t *testing.T) {
+	c, p, r := alone(t)
+	dora, bob := requested(t, "dora"), []*custodian.Holder{p.open(t, "bob")}
+	longer, no := dora, errors.New("no")
+	longer.Life = 300 * 24 * time.Hour
+	var last string
+	r.Administrator = &dora
+	r.Appointing.Confirm = func(_ context.Context, question string) error {
+		first := last == ""
+		if last = question; !first {
+			return no
+		}
+		_, err := custodian.Appoint(within(t), c.as(t, bob[0]), bob, longer, agreeing(), nil)
+		return err
+	}
+	if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, no) || !strings.Contains(last, "300 days") {
+		t.Errorf("%v after %q", err, last)
+	}
+}
+
+func TestThePromptNamesWhoGeneratedTheKey(t *testing.T) {
+	c, p, r := alone(t)
+	dora, no := requested(t, "dora"), errors.New("no")
+	for maker, want := range map[epoch.KeyMaker]string{
+		epoch.ByOperator: "Did the operator read you", epoch.ByOwner: "Did dora read you", "": "(dora, or the operator) read you",
+	} {
+		asked := ""
+		r.Administrator, r.Plan.KeyMaker = &dora, maker
+		r.Appointing.Confirm = func(_ context.Context, question string) error { asked = question; return no }
+		if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, no) || !strings.Contains(asked, want) {
+			t.Errorf("%q: %v after %q", maker, err, asked)
+		}
+	}
+}
+
+// A certificate request may be left from an earlier incident. Its appointment is still on record, but a new epoch has revoked it.
+func TestAnAppointmentFromBeforeThePlanDoesNotCount(t *testing.T) {
+	c, p, r := alone(t)
+	dora, others := requested(t, "dora"), []*custodian.Holder{p.open(t, "bob"), p.open(t, "carol")}
+	c.Join("n2")
+	_, err := custodian.Appoint(within(t), c.as(t, others[0]), others, dora, agreeing(), nil)
+	if err == nil {
+		_, err = custodian.Roster(within(t), c.as(t, others[0]), others, custodian.RosterChange{Admit: []string{"n2"}}, agreeing(), nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	roster, _ := c.state().Roster()
+	asked := errors.New("asked")
+	r.Plan.Roster, r.Administrator = fsm.RosterHash(roster), &dora
+	r.Appointing.Confirm = func(context.Context, string) error { return asked }
+	if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, asked) {
+		t.Errorf("dora is not appointed again: %v", err)
 	}
 }

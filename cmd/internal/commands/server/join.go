@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
@@ -67,10 +68,11 @@ func join(cmd *cobra.Command, env *cli.Env, settings *draftFlags) error {
 	return env.PrintText(
 		cli.Object{
 			{Name: "node", Value: cfg.Node}, {Name: "cluster", Value: t.Cluster}, {Name: "config", Value: settings.path()},
-			{Name: "fingerprint", Value: joined.Fingerprint.Spoken("-")},
+			{Name: "fingerprint", Value: joined.Fingerprint.Spoken("-")}, {Name: "key_words", Value: ceremony.Words(joined.Fingerprint, " ")},
 		},
-		fmt.Sprintf("Node %s has joined cluster %s.\nThe fingerprint of its keys is:\n\n  %s\n\nStart it:\n\n  %s\n",
-			cfg.Node, t.Cluster, joined.Fingerprint.Spoken("\n  "), settings.startCommand()))
+		fmt.Sprintf("Node %s has joined cluster %s.\nThe fingerprint of its keys is:\n\n  %s\n\n"+
+			"In a recovery, read the custodians these verification words instead:\n\n  %s\n\nStart it:\n\n  %s\n",
+			cfg.Node, t.Cluster, joined.Fingerprint.Spoken("\n  "), ceremony.Words(joined.Fingerprint, "\n  "), settings.startCommand()))
 }
 
 func readJoinToken(ctx context.Context, env *cli.Env) (members.JoinToken, error) {

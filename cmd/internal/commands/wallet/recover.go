@@ -63,12 +63,17 @@ func (f recoverFlags) run(e *cli.Env, cmd *cobra.Command, file string, wallets [
 			return cli.BadArgument("--path: "+err.Error(), "")
 		}
 	}
-	if err := wholefile.Vacant(f.out); err != nil {
-		return cli.BadArgument("--out: "+err.Error(), "")
-	}
 	cfg, err := config.LoadOwn(f.config)
 	if err != nil {
 		return err
+	}
+	if len(f.answers) == 0 {
+		err = recovery.RoomForRequest(cfg.DataDir, f.out)
+	} else {
+		err = wholefile.Vacant(f.out)
+	}
+	if err != nil {
+		return cli.BadArgument("--out: "+err.Error(), "")
 	}
 	r, err := recovery.OpenWallets(cfg, file, narrate.To(cmd.ErrOrStderr()))
 	if errors.Is(err, backup.ErrBackup) {

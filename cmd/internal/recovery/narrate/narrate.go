@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -40,6 +41,8 @@ func To(w io.Writer) recovery.Progress {
 			keysMissing(w, e)
 		case recovery.Outdated:
 			say(w, "warning: %s belongs to an earlier backup, and has no revocation that was made after this one", e.Path)
+		case recovery.SetAside:
+			say(w, "%s was an earlier request, and is now %s", e.From, e.To)
 		case recovery.Lost:
 			lost(w, e)
 		case recovery.Recounted:
@@ -79,9 +82,12 @@ func Request(w io.Writer, r epoch.Request, out, command string) {
 	for _, c := range r.Roster().Custodians {
 		names = append(names, string(c.Name))
 	}
-	say(w, "\n%s\nSend %s to the custodians (%s); %d of them must answer:", r.Describe(), out, strings.Join(names, ", "), r.Roster().Threshold)
+	say(w, "\n%s", strings.TrimSpace(cli.Fit(w, r.Describe())))
+	say(w, "\n%s", cli.Fit(w, fmt.Sprintf("Send %s to the custodians (%s); %d of them must answer:", out, strings.Join(names, ", "),
+		r.Roster().Threshold)))
 	say(w, "  conclave custodian answer %s --identity FILE --out FILE", filepath.Base(out))
-	say(w, "Read them the fingerprint on the telephone. Then: conclave %s --config FILE --answer FILE …", command)
+	say(w, "Read them these verification words by telephone:\n%s", r.Words())
+	say(w, "%s", cli.Fit(w, fmt.Sprintf("Then: conclave %s --config FILE --answer FILE …", command)))
 }
 
 // Next says what is to be done when an epoch has begun.

@@ -1,0 +1,134 @@
+package epoch
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+)
+
+// Release 0.3 refuses a request or plan with an unknown field or a second PEM block, but ignores other text. What was added since
+// is therefore a postscript after the block, so that custodians need not upgrade their program during an incident.
+const (
+	postscriptBegin = "[plan]"
+	postscriptEnd   = "[end]"
+	lineWidth       = 64
+)
+
+// KeyMaker says who generated the new administrator's key, and can therefore vouch for it. It is empty in a plan of release 0.3.
+type KeyMaker string
+
+// The makers of a key.
+const (
+	ByOperator KeyMaker = "operator"      // the guide generated it on the node's machine
+	ByOwner    KeyMaker = "administrator" // with conclave pki request
+)
+
+// postscript is a whole plan after a request, and only KeyMaker after a plan.
+type postscript struct {
+	KeyMaker      KeyMaker     `cbor:"1,keyasint,omitempty"`
+	Addresses     []string     `cbor:"2,keyasint,omitempty"`
+	Administrator []byte       `cbor:"3,keyasint,omitempty"`
+	Nodes         []fsm.NodeID `cbor:"4,keyasint,omitempty"`
+}
+
+func (p postscript) appendTo(file []byte) ([]byte, error) {
+	body, err := cbor.Marshal(p)
+	if err != nil {
+		return nil, err
+	}
+	file = append(file, postscriptBegin+"\n"...)
+	for line := range slices.Chunk(base64.StdEncoding.AppendEncode(nil, body), lineWidth) {
+		file = append(append(file, line...), '\n')
+	}
+	return append(file, postscriptEnd+"\n"...), nil
+}
+
+var errPostscript = errors.New("its last part, from " + postscriptBegin + " to " + postscriptEnd + ", is damaged: ask for the file again")
+
+// readPostscript returns nil if the file has none.
+func readPostscript(file []byte) (*postscript, error) {
+	_, rest, _ := bytes.Cut(unmailed(file), []byte("-----END"))
+	_, rest, found := bytes.Cut(rest, []byte(postscriptBegin))
+	if !found {
+		return nil, nil
+	}
+	encoded, _, whole := bytes.Cut(rest, []byte(postscriptEnd))
+	body, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(encoded), nil))
+	var p postscript
+	if !whole || err != nil || decoding.Unmarshal(body, &p) != nil || !slices.Contains([]KeyMaker{"", ByOperator, ByOwner}, p.KeyMaker) {
+		return nil, errPostscript
+	}
+	return &p, nil
+}
+
+var (
+	quotation = regexp.MustCompile(`(?m)^[> \t]+`)
+	boundary  = regexp.MustCompile(`-----(BEGIN|END)\s+CONCLAVE\s+(EPOCH|RECOVERY)\s+(REQUEST|ANSWER|PLAN)-----\s*`)
+	blankLine = regexp.MustCompile(`\s*\n`)
+)
+
+// unmailed undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty ones.
+func unmailed(file []byte) []byte {
+	text := bytes.ReplaceAll(textfile.Unmarked(file), []byte("\u00a0"), []byte(" "))
+	text = boundary.ReplaceAll(quotation.ReplaceAll(text, nil), []byte("\n-----$1 CONCLAVE $2 $3-----\n"))
+	return blankLine.ReplaceAll(text, []byte("\n"))
+}
+
+// WithPlan returns the request with a plan for the time after its epoch has begun. Answers do not depend on the plan, but the
+// verification words do. The plan has no CA certificate, because a backup reveals that only once it is open.
+func (r Request) WithPlan(p Plan) Request {
+	p.Contact = ceremony.Contact{ClusterID: r.Roster().ClusterID, Addresses: p.Contact.Addresses}
+	p.Roster = fsm.RosterHash(r.Begin.Roster)
+	r.Plan = &p
+	return r
+}
+
+func (r Request) checkPlan() error {
+	if r.Plan == nil {
+		return nil
+	}
+	if r.Rehearsal {
+		return errors.New("it starts no epoch, but has a plan for one")
+	}
+	p := *r.Plan
+	p.Contact.Authority = []byte{0} // see WithPlan
+	if err := p.check(); err != nil || len(p.Administrator) == 0 {
+		return err
+	}
+	if err := fsm.ValidPersonName(p.administratorName()); err != nil { // custodians read it
+		return fmt.Errorf("the administrator in its plan: %w", err)
+	}
+	return nil
+}
+
+// administratorName is empty if there is no valid certificate request.
+func (p Plan) administratorName() string {
+	request, err := x509.ParseCertificateRequest(p.Administrator)
+	if err != nil {
+		return ""
+	}
+	return request.Subject.CommonName
+}
+
+// describe says what custodians do after the epoch has begun.
+func (p Plan) describe() string {
+	steps := []string{"unseal it at " + strings.Join(p.Contact.Addresses, ", ")}
+	if len(p.Administrator) > 0 {
+		steps = append(steps, "make "+p.administratorName()+" an administrator")
+	}
+	if len(p.Nodes) > 0 {
+		steps = append(steps, "admit "+strings.Join(texts(p.Nodes), ", "))
+	}
+	return strings.Join(steps, "; ")
+}

@@ -1,0 +1,30 @@
+package wholefile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+// SetAside gives a file the first free name of the form PATH.earlier-N, and returns that name. It is for a file that is in the way of a
+// new one, but that only its owner may decide to delete.
+func SetAside(path string) (string, error) {
+	aside, err := FreeName(path + ".earlier")
+	if err != nil {
+		return "", err
+	}
+	return aside, os.Rename(path, aside)
+}
+
+// FreeName returns the first name of the form PREFIX-N that does not exist.
+func FreeName(prefix string) (string, error) {
+	for n := 1; ; n++ {
+		name := fmt.Sprintf("%s-%d", prefix, n)
+		if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
+			return name, nil
+		} else if err != nil {
+			return "", err
+		}
+	}
+}
