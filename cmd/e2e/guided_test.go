@@ -92,17 +92,13 @@ func (o *sitter) hears(words, from string) {
 	if wordsIn(o.t, asked) != words || !strings.Contains(strings.Join(strings.Fields(asked), " "), "Did "+from) {
 		o.t.Fatalf("%s read out %q, and the question is:\n%s", from, words, asked)
 	}
-	o.t.Logf("a custodian is asked:\n%s", asked)
-	lines := strings.Split(asked[strings.LastIndex("\n"+asked, "\n"+firstLine(asked)):], "\n")
+	lines := strings.Split(asked[questionStart.FindStringIndex(asked)[0]:], "\n")
 	if len(lines) > 24 || slices.ContainsFunc(lines, func(l string) bool { return len(strings.TrimSpace(l)) > 80 }) {
 		o.t.Errorf("this does not fit 80 x 24:\n%s", asked)
 	}
 }
 
-// firstLine returns how the question at the end of a text begins.
-func firstLine(text string) string {
-	return regexp.MustCompile(`(?m)^(Cluster |dora is to be|You sign)`).FindString(text)
-}
+var questionStart = regexp.MustCompile(`(?m)^(Cluster |dora is to be|You sign)`)
 
 func (o *sitter) agrees() {
 	o.t.Helper()
@@ -114,7 +110,6 @@ func (o *sitter) agrees() {
 func (g *guided) begins() {
 	g.t.Helper()
 	shown := g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol")
-	g.t.Logf("the operator sees:\n%s", shown)
 	g.words = wordsIn(g.t, shown)
 	g.c.admin.refuses(g.t, 1, "another guide is running", g.command...)
 	answer := g.line("conclave ceremony recover request.txt")
@@ -186,7 +181,6 @@ func (g *guided) rebuilds(first *member, names ...string) {
 		person.ends(0, "Unsealed: m1, m2, m3. Your part is done")
 	}
 	g.operator.ends(0, "The cluster is running again", "absent at the end: carol. Their", "conclave key release")
-	t.Logf("the operator saw:\n%s\nalice saw:\n%s", g.operator.screen, alice.screen)
 	for line := range strings.Lines(g.operator.screen) {
 		if m := exportLine.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
 			c.admin = c.admin.with(m[1], m[2])

@@ -54,7 +54,8 @@ func (k Knowledge) Compare(r epoch.Request, say Progress) error {
 
 // wordsQuestion lacks its question mark.
 func wordsQuestion(r epoch.Request) string {
-	return fmt.Sprintf("The verification words of this request are:\n\n%s\n\nDid the operator of %s read you the same words", r.Words(), r.Node().ID)
+	return fmt.Sprintf("The verification words of this request are:\n\n%s\n\nDid the operator of %s read you the same words",
+		r.Words(), r.Node().ID)
 }
 
 // Sign is the rest of Answer, after Compare.

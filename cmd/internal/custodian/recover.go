@@ -141,23 +141,53 @@ func (f *recoveryFlow) appoint(ctx context.Context) (awaited string, err error) 
 	}
 	t := f.talk
 	t.o.guided.since = f.since
-	open, err := f.common(ctx, appointment{talk: t, who: *f.Administrator}.matter())
-	if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
+	m := appointment{talk: t, who: *f.Administrator}.matter()
+	open, err := f.common(ctx, m)
+	if err != nil {
 		return "", err
 	}
-	if !f.among(open.GetAppointment().GetSignatures()) {
+	if !isDone(open) && !f.among(open.GetAppointment().GetSignatures()) {
 		o := f.Appointing
-		o.Ceremony = open.GetId()
 		// One confirmation starts at most one ceremony, so that an appointment which somebody aborts does not come back by itself.
 		agreed := f.signed && open != nil || !f.signed && f.vouched()
-		o.guided = guidance{active: true, since: f.since, keyQuestion: f.keyQuestion(), agreed: agreed}
+		o.Ceremony, o.guided = open.GetId(), guidance{active: true, since: f.since, keyQuestion: f.keyQuestion(), agreed: agreed}
 		open, err = Appoint(ctx, f.api, []*Holder{f.holder}, *f.Administrator, o, f.say)
-		f.signed = true
-		if f.appointed = open.GetPhase() == string(fsm.PhaseDone); err != nil || f.appointed {
+		if err != nil && !f.refused(err) {
+			if other, failed := f.common(ctx, m); failed == nil && isDone(other) {
+				f.say.sayf("Enough other custodians have signed the appointment.")
+				open, err = other, nil
+			}
+		}
+		if err != nil {
 			return "", err
 		}
+		f.signed = true
 	}
-	return "other custodians to appoint " + f.Administrator.Name, nil
+	if f.appointed = isDone(open); !f.appointed {
+		return "other custodians to appoint " + f.Administrator.Name, nil
+	}
+	f.withdraw(ctx, m)
+	return "", nil
+}
+
+func isDone(c *vaultpb.Ceremony) bool { return c.GetPhase() == string(fsm.PhaseDone) }
+
+// refused reports an error that ends the command even if the other custodians have done what it was about.
+func (f *recoveryFlow) refused(err error) bool {
+	return errors.Is(err, SaidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, f.Interrupted)
+}
+
+// withdraw aborts this custodian's own appointment if another one for the same key is done. It would otherwise look like open work for an
+// hour. Errors are ignored, because it expires anyway.
+func (f *recoveryFlow) withdraw(ctx context.Context, m matter) {
+	reply, _ := f.api.ListCeremonies(ctx, &vaultpb.ListCeremoniesRequest{Purpose: string(m.purpose)})
+	for _, c := range reply.GetCeremonies() {
+		signatures := c.GetAppointment().GetSignatures()
+		if c.GetPhase() == string(fsm.PhaseSign) && m.differs(c) == nil && f.among(signatures[:min(1, len(signatures))]) {
+			in := &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: c.GetId(), Reason: "another ceremony made this appointment"}
+			_, _ = f.api.AbortCeremony(ctx, in)
+		}
+	}
 }
 
 // vouched reports that the words which the custodian compared also settle the administrator's key. A key that its owner generated needs
@@ -189,7 +219,7 @@ func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, e
 	o := f.o
 	o.Ceremony, o.guided = open.GetId(), guidance{active: true, heard: f.heard, joins: open != nil}
 	_, err = Roster(ctx, f.api, []*Holder{f.holder}, change, o, f.say)
-	if err == nil || errors.Is(err, SaidNo{}) || errors.Is(err, ErrShown) || errors.Is(err, f.Interrupted) {
+	if err == nil || f.refused(err) {
 		return awaited, err
 	}
 	if now, failed := readStanding(ctx, f.talk, f.holder); failed == nil && fsm.RosterHash(now.current()) == fsm.RosterHash(next) {

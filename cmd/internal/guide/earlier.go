@@ -36,15 +36,20 @@ func (g *Guide) readRequest(ctx context.Context) error {
 	g.request = &r
 	report, err := nodesocket.AskEpoch(ctx, g.cfg.DataDir)
 	running := err == nil && g.asked(report.Begun)
-	finished, unfinished := os.Stat(g.path(finishedFile))
+	mark, err := os.Stat(g.path(finishedFile))
+	finished := err == nil
 	differs := r.Node().ID != g.cfg.Member().ID || r.Begin.Reason != g.options.Reason || r.Begin.Complete != g.options.Complete
+	made := fmt.Errorf("it was made on node %s with --reason %q --complete=%t", r.Node().ID, r.Begin.Reason, r.Begin.Complete)
 	switch {
-	case unfinished == nil && running:
+	case finished && running:
 		return kind.New(kind.AlreadyExists, fmt.Sprintf("the recovery in %s finished at %s, and its node is running; for another one, stop "+
-			"the server first", g.options.Dir, fsm.TimeOf(finished.ModTime())), nil)
+			"the server first", g.options.Dir, fsm.TimeOf(mark.ModTime())), nil)
 	case differs && (running || g.pending()):
-		return g.outdated(fmt.Errorf("it was made on node %s with --reason %q --complete=%t", r.Node().ID, r.Begin.Reason, r.Begin.Complete))
-	case differs || unfinished == nil:
+		return g.outdated(made)
+	case finished:
+		g.request = nil
+	case differs:
+		g.say(fmt.Sprintf("Not resuming with %s: %v.", g.path(requestFile), made))
 		g.request = nil
 	}
 	return nil

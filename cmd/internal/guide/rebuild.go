@@ -86,7 +86,7 @@ func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
 	if g.admin != nil && g.admin.local {
 		older += fmt.Sprintf(" Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  "))
 	}
-	g.say(fmt.Sprintf("%s\n\nThe other custodians' commands continue by themselves. Anyone whose command is not running needs %s, and runs:"+
+	g.say(fmt.Sprintf("%s\n\nCommands from step 1 continue by themselves. Any custodian whose command is not running needs %s, and runs:"+
 		"\n%s\n%s", older, g.path(requestFile), custodiansCommand, g.words()))
 	return nil
 }

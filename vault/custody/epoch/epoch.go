@@ -138,7 +138,8 @@ func ParseRequest(text []byte) (Request, error) {
 		p, err = readPostscript(text)
 	}
 	if p != nil {
-		r = r.WithPlan(Plan{Contact: ceremony.Contact{Addresses: p.Addresses}, Administrator: p.Administrator, Nodes: p.Nodes, KeyMaker: p.KeyMaker})
+		at := ceremony.Contact{Addresses: p.Addresses}
+		r = r.WithPlan(Plan{Contact: at, Administrator: p.Administrator, Nodes: p.Nodes, KeyMaker: p.KeyMaker})
 		err = r.checkPlan()
 	}
 	if err != nil {

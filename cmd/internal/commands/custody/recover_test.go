@@ -101,6 +101,14 @@ func TestRecoverySettlesOnOneCeremony(t *testing.T) {
 	if len(done) != 1 {
 		t.Errorf("%d appointments are done", len(done))
 	}
+	for _, h := range holders {
+		if err := c.completes(t, r, h); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left, open := c.state().Ceremonies().Open(fsm.PurposeAppointment); open {
+		t.Errorf("the appointment of %s is left open", left.StartedBy)
+	}
 }
 
 func TestRecoveryContinuesWhenOthersSignFirst(t *testing.T) {
@@ -169,17 +177,37 @@ func TestCustodiansWhoAnswerAtOnceAreAskedOnce(t *testing.T) {
 					if slices.ContainsFunc(all, func(c fsm.Ceremony) bool { return c.Phase == fsm.PhaseDone }) {
 						return done
 					}
-					hers := all[0].ID
-					for { // programs settle on the lowest id, and bob's newest ceremony replaces his earlier one
-						if his, err := starts(); err != nil || his.GetId() < string(hers) {
-							return err
-						}
+					// Programs settle on the lowest id, which is random. Without her own ceremony, alice has to move to bob's.
+					if err := c.end(t, p.open(t, "alice"), purpose, "a test"); err != nil {
+						return err
 					}
+					_, err := starts()
+					return err
 				}
 				if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, done) || asked != 1 {
 					t.Errorf("asked %d times: %v", asked, err)
 				}
 			})
+		}
+	}
+}
+
+func TestAnAbortedCeremonyIsNotStartedAgainWithoutAQuestion(t *testing.T) {
+	c, p, r := alone(t)
+	c.Join("n2")
+	dora, no := requested(t, "dora"), errors.New("no")
+	r.Plan.Nodes = []fsm.NodeID{"n2"}
+	for purpose, who := range map[fsm.Purpose]*custodian.Candidate{fsm.PurposeAppointment: &dora, fsm.PurposeRoster: nil} {
+		answers := []error{nil, no}
+		r.Options.Confirm = func(context.Context, string) error {
+			answer := answers[0]
+			answers = answers[1:]
+			return answer
+		}
+		r.Administrator, r.Appointing = who, r.Options
+		r.Options.Pause = func(context.Context) error { return c.end(t, p.open(t, "alice"), purpose, "a test") }
+		if err := c.completes(t, r, p.open(t, "alice")); !errors.Is(err, no) {
+			t.Errorf("%s: %v", purpose, err)
 		}
 	}
 }
