@@ -138,7 +138,7 @@ func (p *troupe) onboarding() {
 func (p *troupe) fourEyes() {
 	b := manualtest.Open(p.T, "four-eyes.md")
 	p.sees(b, "key destroy", `needs 2 of @officers and has 0 \(it can be approved by olga, omar, otto\)`)
-	p.sees(b, "request show", `^Destroy all versions of key old/ledger$`, `^ +versions destroyed +1$`)
+	p.sees(b, "request show", `^Destroy all versions of key old/ledger$`, `^ +destroys +version 1$`)
 	p.sees(b, "request wait", `^state +executed`)
 	if state := p.admin.field(p, "state", "key", "get", "old/ledger"); state != "destroy-scheduled" {
 		p.Errorf("the key is %s", state)

@@ -48,7 +48,7 @@ func TestHotWallet(t *testing.T) {
 	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
 	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +6 +any$`)
 	p.sees(b, "wallet set-rules", `the limit for ETH to any allows more`)
-	p.sees(b, "request show", `^ +change +.*ETH to any, per period changes from "12" to "20"$`)
+	p.sees(b, "request show", `^ +change +.*ETH to any, per period changes from 12 to 20$`)
 
 	p.sees(b, "wallet address", `^bc1q`)
 	p.sees(b, "wallet address", `^wpkh\(.*/0/\*\)#`, `^wpkh\(.*/1/\*\)#`)

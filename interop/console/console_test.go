@@ -200,7 +200,7 @@ func approvals(t *testing.T, c *rig.Cluster) {
 	alice.Click("Approvals")
 	look(alice, "inbox")
 	alice.Click("Destroy all versions of key web/cookies")
-	await(alice, "Versions destroyed", "7 days after the request is executed", "“the shop has closed”")
+	await(alice, "version 1", "7 days after the request is executed", "“the shop has closed”")
 	lacks(t, alice, "As CBOR")
 	look(alice, "request")
 	alice.Click("The signed bytes")
@@ -453,7 +453,7 @@ func nodes(t *testing.T, c *rig.Cluster) {
 		n.Signal(t, syscall.SIGSTOP)
 		defer n.Signal(t, syscall.SIGCONT)
 	}
-	await(local, "unreachable", "there is no leader")
+	await(local, "unreachable", "There is no leader")
 	look(local, "cluster-down")
 	locally(t, c, "conclave console --addr "+c.Nodes[0].API).Await("unreachable")
 	c.Nodes[0].Signal(t, syscall.SIGSTOP)

@@ -28,7 +28,7 @@ func treasury(t *testing.T, c *rig.Cluster) {
 		conclave wallet set-rules treasury/payouts --rules wider.yaml --reason "the end of the year" || true`)
 	alice := locally(t, c, "conclave console --identity "+secret(c, "alice.custodian"))
 	alice.Click("Approvals")
-	await(alice, "Pay 7 ETH on Ethereum to 0x5aAe…eAed", "yes: the wallet signed", "“invoice 2291 for hosting”")
+	await(alice, "Pay 7 ETH on Ethereum to 0x5aAe…eAed", "yes, the wallet signed", "“invoice 2291 for hosting”")
 	look(alice, "transfers")
 	alice.Click("Pay 1,000,000 USDC on Ethereum to 0x6666…6666")
 	await(alice, "no (searched the wallet's whole history of 2 transactions)", "and 650,000 after this request")
@@ -40,7 +40,7 @@ func treasury(t *testing.T, c *rig.Cluster) {
 	look(alice, "transfer")
 	alice.Click("Approvals")
 	alice.Click("Change the rules of wallet treasury/payouts")
-	alice.Await(`per period changes from "2000000" to "5000000"`)
+	alice.Await("per period changes from 2,000,000 to 5,000,000")
 	look(alice, "rules")
 
 	b := administrator(t, c, c.Nodes[0])

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -134,14 +135,26 @@ func (v *visit) lookAhead(view *clusterView) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, d := range reply.GetMaster().GetDrills() {
-		if d.GetDue().AsTime().Before(time.Now()) { // it is a finding
-			continue
-		}
-		view.Dates = append(view.Dates, deadline{d.GetDue(), "Custodian " + d.GetCustodian() + " shows the share in a drill.", "conclave ceremony drill --identity FILE"})
-	}
+	view.Dates = append(view.Dates, drills(reply.GetMaster().GetDrills())...)
 	slices.SortStableFunc(view.Dates, func(a, b deadline) int { return a.At.AsTime().Compare(b.At.AsTime()) })
 	return nil
+}
+
+// drills has one deadline for the custodians who are due on the same day. An overdue drill is a finding.
+func drills(all []*vaultpb.CustodianDrill) (dates []deadline) {
+	names := map[time.Time][]string{}
+	for _, d := range all {
+		if due := d.GetDue().AsTime(); due.After(time.Now()) {
+			names[due.Truncate(day)] = append(names[due.Truncate(day)], d.GetCustodian())
+		}
+	}
+	for _, d := range all {
+		if on := d.GetDue().AsTime().Truncate(day); len(names[on]) > 0 && names[on][0] == d.GetCustodian() {
+			what := "A drill is due for " + strings.Join(slices.Sorted(slices.Values(names[on])), ", ") + "."
+			dates = append(dates, deadline{d.GetDue(), what, "conclave ceremony drill --identity FILE"})
+		}
+	}
+	return dates
 }
 
 // briefly is the visit for calls that a page can do without.

@@ -75,8 +75,11 @@ func limitBars(w *vaultpb.Wallet) (all []limitBar) {
 		if l.GetWithoutApproval() == "0" {
 			b.Says += " Any more needs approval."
 		} else if l.GetWithoutApproval() != "" {
-			b.Says += fmt.Sprintf(" Another %s stays below the total that needs approval", plain.Amount(l.GetWithoutApproval()))
-			b.Says += map[bool]string{true: " (the mark).", false: "."}[b.Mark != ""]
+			b.Says += fmt.Sprintf(" Approval is needed after another %s", plain.Amount(l.GetWithoutApproval()))
+			if b.Mark != "" {
+				b.Says += ", at the mark"
+			}
+			b.Says += "."
 		}
 		all = append(all, b)
 	}

@@ -95,7 +95,7 @@ func TestATransferLeadsWithItsAct(t *testing.T) {
 			"The requester says", "“<b>invoice 24h0m0s”", "!another story")
 	}
 	v.get("request?id="+known).says("From the signed bytes Pays 200,000 USDC to "+supplier,
-		"yes: the wallet signed 400,000 USDC", "none given")
+		"yes, the wallet signed 400,000 USDC", "none given")
 
 	w.approve(fresh)
 	if err := w.pay(1_000_000, stranger, ""); err != nil {
@@ -166,13 +166,13 @@ func (w *treasury) busy() map[string]string {
 	lower := &vaultpb.RequireApprovalRequest{Rule: &vaultpb.Approval{Operation: "grant"}}
 	all := map[string]string{}
 	for says, err := range map[string]error{
-		"Versions destroyed 1 and 2 Date 20": second(admin.ChangeKey(ctx,
+		"Destroys versions 1 and 2 Date 20": second(admin.ChangeKey(ctx,
 			&vaultpb.ChangeKeyRequest{Name: "old", Action: vaultpb.KeyAction_KEY_ACTION_DESTROY})),
 		`Label team "web" → "pay" Rotation period 36 hours → 7 days`: second(admin.UpdateKey(ctx, update)),
 		"Min destroy wait 7 days → 30 days":                          second(admin.UpdateClass(ctx, &vaultpb.UpdateClassRequest{Class: class})),
 		"Allow eve “sign” on k":                                      second(admin.ChangeGrants(ctx, grant)),
 		"grant: 1 of @money →":                                       second(admin.RequireApproval(ctx, lower)),
-		`USDC to any, per period changes from "2000000" to "3000000"`: second(admin.SetWalletRules(ctx,
+		`USDC to any, per period changes from 2,000,000 to 3,000,000`: second(admin.SetWalletRules(ctx,
 			&vaultpb.SetWalletRulesRequest{Name: "hot", Rules: rules})),
 		"Pay 700,000 USDC": w.pay(700_000, stranger, "rent"),
 	} {
@@ -205,7 +205,7 @@ func TestAWalletsLimitsAreBars(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := loggedIn(t, w.Cluster, w.tara).get("wallet?name=hot").
-		says("500,000 USDC spent. 1,500,000 of 2,000,000 remains. Another 100,000 stays below", "!rescue is open")
+		says("500,000 USDC spent. 1,500,000 of 2,000,000 remains. Approval is needed after another 100,000", "!rescue is open")
 	if !strings.Contains(v.body, `<rect width="25.0%"`) || !strings.Contains(v.body, `x1="30.0%"`) {
 		t.Errorf("no bar of a quarter with its mark:\n%s", v.body)
 	}
@@ -310,7 +310,8 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 		}
 	}
 	v.get("/console/").says("critical Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
-		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that")
+		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that",
+		"A drill is due for alice")
 }
 
 func TestKeysAreFilteredByOwner(t *testing.T) {

@@ -134,10 +134,16 @@ func TestEveryPaymentOfABatchIsShown(t *testing.T) {
 	}
 }
 
+func TestAWalletsRulesAreInWords(t *testing.T) {
+	limit := fsm.Limit{Asset: "USDC", To: []string{"any"}, PerPeriod: "5000000"}
+	b := read(t, fsm.SetWalletRules{Name: "hot", Rules: fsm.WalletRules{Period: day, Chains: []fsm.ChainRules{{Limits: []fsm.Limit{limit}}}}})
+	has(t, lines(b.Terms), "\nperiod: 24 hours", "limit: USDC to any: per transaction unlimited; per period 5,000,000; approval after never")
+}
+
 func TestADestructionHasItsVersionsAndDate(t *testing.T) {
 	c := fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, Reason: "24h0m0s"}
 	b := read(t, c, "version: 1", "version: 3", "after: 168h0m0s")
-	has(t, lines(b.Reported)+b.Says(), "a rule requires 2 of @officers", "destroyed: 1 and 3",
+	has(t, lines(b.Reported)+b.Says(), "a rule requires 2 of @officers", "destroys: versions 1 and 3",
 		"2027-01-08 12:00 UTC at the earliest", "“24h0m0s”")
 	has(t, lines(read(t, c).Reported), "the shortest wait that the key's class allows")
 	c.After = day // the signed wait counts, whatever the node says
@@ -203,7 +209,7 @@ func TestEarlierPaymentsAndTheLimit(t *testing.T) {
 		want string
 	}{
 		{node{}, "! paid before: no (the wallet has signed nothing yet)"},
-		{node{history: signed(0, 1, to(shop))}, "paid before: yes: the wallet signed 2,500 USDC to it on 2027-01-01 12:00 UTC"},
+		{node{history: signed(0, 1, to(shop))}, "paid before: yes, the wallet signed 2,500 USDC to it on 2027-01-01 12:00 UTC"},
 		{node{history: signed(0, 10, to(shop))}, never},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "0"})}, never},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1", Allowance: true})}, never},

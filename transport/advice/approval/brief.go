@@ -126,6 +126,9 @@ func valuesOf(facts []Fact, name string) (all []string) {
 	return all
 }
 
+// rulesPath begins the name of each field of a wallet's rules.
+var rulesPath = regexp.MustCompile(`^rules\.(?:chains\.)?`)
+
 // leading are the terms that say where funds can go.
 var leading = []string{"pays", "the Safe pays", "adds", "removes"}
 
@@ -160,8 +163,10 @@ func (b *Brief) arrange(terms []Fact) {
 			f.Name = "wallet"
 		case pays && f.Name == "chain" && chains[transfer.Transfer.ChainID] != "":
 			f.Value = strings.TrimPrefix(OnChain(transfer.Transfer.ChainID), "on ") + " (chain ID " + f.Value + ")"
+		case strings.HasSuffix(f.Name, "rules.chains.limits"):
+			f = Fact{Name: "limit", Value: Checksummed(limitInWords(f.Value))}
 		default:
-			f = Fact{Name: label(f.Name), Value: b.reword(f)}
+			f = Fact{Name: label(rulesPath.ReplaceAllString(f.Name, "")), Value: b.reword(f)}
 		}
 		b.Terms = append(b.Terms, f)
 	}

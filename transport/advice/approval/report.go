@@ -17,6 +17,8 @@ var (
 	// aside and warning match what fsm adds to a request beside the cause. Stored requests have these texts, so they do not change.
 	aside   = regexp.MustCompile(`^(?:the class has \d+ keys|\d+ grants name the group|@\S+ has \d+ members)`)
 	warning = regexp.MustCompile(`^(?:the requester's credential is new|version \d+ is known elsewhere)`)
+	// quotedAmount matches an amount in a wallet's rules, and setting one of the values of a limit.
+	quotedAmount, setting = regexp.MustCompile(`"\d+(?:\.\d+)?"`), regexp.MustCompile(` [a-z_]+=\S+`)
 	// listEntry matches a step in the path of a wallet's rule: limits[ETH to any].
 	listEntry = regexp.MustCompile(`\w+\[([^\]]*)\]\.`)
 )
@@ -39,12 +41,24 @@ func notes(r *vaultpb.ChangeRequest) []Fact {
 	for line := range strings.Lines(differences) {
 		line = strings.TrimSpace(line)
 		if path, values, is := strings.Cut(line, " changes from "); is && !strings.Contains(path, `"`) {
+			values = quotedAmount.ReplaceAllStringFunc(values, func(quoted string) string { return plain.Amount(strings.Trim(quoted, `"`)) })
 			line = label(listEntry.ReplaceAllString(path, "$1, ")) + " changes from " + values
 		}
 		others = append(others, Fact{Name: "change", Value: Checksummed(plain.Text(line))})
 	}
 	why := cmp.Or(strings.Join(causes, "; "), "a rule requires "+some(needs, len(needs))+" for this")
 	return append([]Fact{{Name: "why it needs approval", Value: why}}, others...)
+}
+
+// limitInWords rewrites "ETH to any: per_period=2000 approval_after=never".
+func limitInWords(limit string) string {
+	return strings.Replace(setting.ReplaceAllStringFunc(limit, func(one string) string {
+		name, value, _ := strings.Cut(one, "=")
+		if quotedAmount.MatchString(`"` + value + `"`) {
+			value = plain.Amount(value)
+		}
+		return ";" + label(name) + " " + value
+	}), ":;", ":", 1)
 }
 
 var threshold = regexp.MustCompile(`(?:above|more than) \d+`)
@@ -56,6 +70,9 @@ func thousands(why string) string {
 	})
 }
 
+// UnknownDate is reported for a destruction whose wait is neither signed nor told by the node, as in a list.
+var UnknownDate = Fact{Name: "date", Value: "after the shortest wait that the key's class allows"}
+
 // destruction has the versions and the date. The wait begins only when the request is executed.
 func (b *Brief) destruction(c fsm.ChangeKey, current []Fact, now time.Time) []Fact {
 	if !b.open {
@@ -63,13 +80,15 @@ func (b *Brief) destruction(c fsm.ChangeKey, current []Fact, now time.Time) []Fa
 	}
 	const shown = 20
 	var all []Fact
-	if versions := valuesOf(current, "version"); len(versions) > 0 {
-		all = append(all, Fact{Name: "versions destroyed", Value: some(versions, shown)})
+	if versions := valuesOf(current, "version"); len(versions) == 1 {
+		all = append(all, Fact{Name: "destroys", Value: "version " + versions[0]})
+	} else if len(versions) > 1 {
+		all = append(all, Fact{Name: "destroys", Value: "versions " + some(versions, shown)})
 	}
 	reported, _ := plain.ParseDuration(strings.Join(valuesOf(current, "after"), ""))
 	wait := cmp.Or(c.After, reported)
 	if wait == 0 {
-		return append(all, Fact{Name: "date", Value: "after the shortest wait that the key's class allows"})
+		return append(all, UnknownDate)
 	}
 	return append(all, Fact{
 		Name: "date", Value: plain.Date(now.Add(wait)) + " at the earliest, which is " + plain.Duration(wait) + " after the request is executed",

@@ -150,7 +150,7 @@ func (w *walletReport) paid(t fsm.Transfer) []Fact {
 	answer := Fact{Name: paidBefore, Warns: len(fresh) > 0}
 	switch last := paid[to[0]]; {
 	case len(to) == 1 && len(fresh) == 0:
-		answer.Value = fmt.Sprintf("yes: the wallet signed %s %s to it on %s",
+		answer.Value = fmt.Sprintf("yes, the wallet signed %s %s to it on %s",
 			plain.Amount(last.GetAmount()), last.GetAsset(), plain.Date(last.at))
 	case len(fresh) == 0:
 		answer.Value = fmt.Sprintf("yes, all %d addresses", len(to))
