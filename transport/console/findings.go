@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -50,7 +51,7 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 		return slices.ContainsFunc(conditions, func(one advice.Condition) bool { return one.Name == name })
 	}
 	for _, one := range conditions {
-		f := finding{Severity: toDo, Lines: one.Lines}
+		f := finding{Severity: toDo, Lines: folded(one.Lines)}
 		if i := raised(one.Name); i >= 0 {
 			f.Severity = alerts[i].GetSeverity()
 		}
@@ -72,6 +73,24 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 		c.Findings = append(c.Findings, finding{Severity: notice, Lines: []string{line}})
 	}
 	c.NoBackup = c.Backup == "" && (raised("backup-never") >= 0 || holds("backup-old"))
+}
+
+var nodeNamed = regexp.MustCompile(`\bnode ([\w.-]+)`)
+
+// folded says once what a condition says alike of each of its nodes.
+func folded(lines []string) []string {
+	var others []string
+	for _, line := range lines[1:] {
+		first, this := nodeNamed.FindStringSubmatch(lines[0]), nodeNamed.FindStringSubmatch(line)
+		if first == nil || this == nil || strings.ReplaceAll(line, this[0], first[0]) != lines[0] {
+			return lines
+		}
+		others = append(others, this[1])
+	}
+	if len(others) == 0 {
+		return lines
+	}
+	return []string{lines[0], "the same holds for " + strings.Join(others, ", ")}
 }
 
 // addAlert joins an alert to the same one of other nodes.

@@ -299,7 +299,7 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 		if s, is := reply.(*vaultpb.StatusReply); is {
 			s.Alerts = nil
 			for _, id := range []string{"n2", "n3"} {
-				s.Nodes = append(s.Nodes, &vaultpb.NodeStatus{Id: id, Standing: "sealed", Sealed: true, InRoster: true})
+				s.Nodes = append(s.Nodes, &vaultpb.NodeStatus{Id: id, Standing: "sealed", Sealed: true, InRoster: true, RestartTrouble: "no key"})
 				s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: "node-sealed", Severity: "critical", Node: id, What: "the node is sealed"},
 					&vaultpb.Alert{Name: "clock-wrong", Severity: "warning", Node: id, What: "its clock is late"})
 			}
@@ -311,7 +311,7 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 	}
 	v.get("/console/").says("critical Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
 		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that",
-		"A drill is due for alice")
+		"A drill is due for alice", "Node n2 has not unsealed itself: no key The same holds for n3")
 }
 
 func TestKeysAreFilteredByOwner(t *testing.T) {
