@@ -184,7 +184,13 @@ func TestWalletsSignEthereum(t *testing.T) {
 	tx := client.EthereumTransaction{
 		ChainID: 1, Nonce: 17, Gas: 21000, To: "0x" + strings.Repeat("1", 40), Value: ether(20), GasPrice: big.NewInt(1e9), Path: "0/5",
 	}
-	signed := valueOf(wallets.SignEthereum(ctx, "hot", tx))
+	once := tx
+	once.WithdrawalID = "w-1"
+	signed := valueOf(wallets.SignEthereum(ctx, "hot", once))
+	once.Nonce++
+	if _, err := wallets.SignEthereum(ctx, "hot", once); !errors.Is(err, kind.Denied) {
+		t.Errorf("the same withdrawal at another nonce: %v", err)
+	}
 	logged := valueOf(c.WalletHistory(ctx, &vaultpb.WalletHistoryRequest{Name: "hot"})).GetItems()[0]
 	if logged.GetId() != signed.ID || logged.GetNonce() != "17" || !strings.EqualFold(logged.GetFrom(), from) ||
 		!strings.HasPrefix(logged.GetMaxFee(), "0.000021") {

@@ -15,7 +15,8 @@ import (
 // Wallets signs transactions under the rules of existing wallets. Get one from [Client.Wallets].
 //
 // If a transaction needs approval, the error is kind.NeedsApproval, and kind.Metadata(err)[kind.MetaRequest] is the request's id. Repeat
-// the same call once it is approved. For typed data, contract creation or a second service's confirmation, use [Client.SignTransaction].
+// the call once it is approved, with any nonce. After a rejection, that opens a new request.
+// For typed data, contract creation or a second service's confirmation, use [Client.SignTransaction].
 type Wallets struct{ client *Client }
 
 // Wallets returns the everyday operations of wallets.
@@ -28,6 +29,7 @@ type Wallet struct {
 	Address  string // of an HD wallet: at the path 0/0
 	State    KeyState
 	Held     bool // after a restore or a recovery, it signs nothing until it is released
+	Stopped  bool // after too many refusals, likewise
 	BackedUp bool // do not fund a wallet before it is in a backup
 	// Limits are filled in by [Wallets.Get], but not by [Wallets.List].
 	Limits []WalletLimit
@@ -54,6 +56,8 @@ type EthereumTransaction struct {
 	MaxFeePerGas, MaxPriorityFeePerGas, GasPrice *big.Int
 	// In an HD wallet, Path is the sender's (empty: 0/0), and ToPath is the recipient's if that is an address of the same wallet.
 	Path, ToPath string
+	// WithdrawalID is optional. While the cluster remembers it, the wallet refuses it with any other nonce, so a retry cannot pay twice.
+	WithdrawalID string
 }
 
 // SignedTransaction is ready to broadcast.
@@ -88,7 +92,10 @@ func (w Wallets) SignEthereum(ctx context.Context, name string, tx EthereumTrans
 	if err != nil {
 		return SignedTransaction{}, err
 	}
-	return w.sign(ctx, &vaultpb.SignTransactionRequest{Name: name, Transaction: string(object), Path: tx.Path, ToPath: tx.ToPath})
+	return w.sign(ctx, &vaultpb.SignTransactionRequest{
+		Name: name, Transaction: string(object), Path: tx.Path, ToPath: tx.ToPath,
+		Confirmation: &vaultpb.Confirmation{WithdrawalId: tx.WithdrawalID},
+	})
 }
 
 // SignPSBT signs a Bitcoin transaction (BIP-174, in binary, base64 or hex), and counts it against the wallet's limits.
@@ -129,7 +136,7 @@ func (tx EthereumTransaction) encode() ([]byte, error) {
 func walletFromPB(w *vaultpb.Wallet) Wallet {
 	wallet := Wallet{
 		Name: w.GetName(), Chain: w.GetChain(), Address: w.GetAddress(), State: KeyState(w.GetState()),
-		Held: w.GetHeld(), BackedUp: w.GetBackedUp(),
+		Held: w.GetHeld(), Stopped: w.GetStopped(), BackedUp: w.GetBackedUp(),
 	}
 	for _, l := range w.GetLimits() {
 		wallet.Limits = append(wallet.Limits, WalletLimit{
