@@ -32,7 +32,7 @@ var readable = []string{
 	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns", "GetMinutes", "GetSelf",
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
 	"AnalyseIncident", "AnalyseDismissal", "GetMount", "ListMounts",
-	"GetWallet", "ListWallets", "GetWalletAddress", "CheckTransaction", "WalletHistory",
+	"GetWallet", "ListWallets", "GetWalletAddress", "CheckTransaction", "WalletHistory", "GetAddressLists",
 	"GetObject", "LocateObjects", "ListPasskeys",
 }
 
