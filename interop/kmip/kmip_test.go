@@ -39,7 +39,8 @@ with kmip.pie.client.ProxyKmipClient(config_file="pykmip.conf") as c:
 	says(t, page.Next("kmip rename"), "hidden")
 	c.Run(t, python+"pykmip_move.py fill "+fmt.Sprint(rig.Port(t))+" supported")
 	says(t, page.Next("pykmip.db"), "kmip/nas/1")
-	says(t, page.Next("8c1f-77"), "pool")
+	c.Run(t, "echo '"+page.Take("json")+"' >objects.json")
+	says(t, page.Next("objects.json"), "kmip/nas/8c1f-77")
 
 	// The timer's command renews the certificate in place.
 	says(t, c.Run(t, `conclave kmip client db --out db --for mongodb -o json | jq -r .service >unit

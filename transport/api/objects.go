@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -141,9 +140,6 @@ func addObjectStanding(pb *vaultpb.Object, s *fsm.State, k *fsm.Key, now fsm.Tim
 	}
 	shown := s.ShownState(k, now)
 	pb.State, pb.Suspended, pb.DuplicateName = shown.String(), shown != k.ObjectState(now), s.SharesName(k)
-	if replaced := s.KeyRecordByID(k.Object.Replaces); replaced != nil {
-		pb.Replaces = path.Base(string(replaced.Name)) // its identifier, also if it was imported
-	}
 }
 
 func contentToPB(c fsm.Content) *vaultpb.ObjectContent {

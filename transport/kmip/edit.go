@@ -28,6 +28,11 @@ func (b *batch) getAttributes(ctx context.Context, payload ttlv.Item) ([]ttlv.It
 			place[name.Text()] = len(place) + 1
 		}
 	}
+	if o := k.GetObject(); place[attrLink] != 0 && o.GetReplaces() != "" { // clients know an imported object by another identifier
+		if replaced, err := b.objects.GetObject(ctx, &vaultpb.ObjectRequest{Key: o.GetReplaces()}); err == nil {
+			o.Replaces = identifierOf(replaced.GetKey()).Text()
+		}
+	}
 	all := slices.DeleteFunc(attributesOf(k, b.minor), func(a attribute) bool {
 		return place[a.name] == 0 && (len(place) > 0 || b.onlyIfNamed(a.name))
 	})
