@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
@@ -42,6 +43,8 @@ type RecordCertificate struct {
 	Certificate Certificate       `cbor:"1,keyasint,omitzero"`
 	Signature   warrant.Signature `cbor:"2,keyasint,omitzero"`
 	Returning   bool              `cbor:"3,keyasint,omitempty"` // the issuer says that it is the same holder as before, see Identity
+	// LongLife repeats the lifetime of a certificate that lasts longer than MaxCertificateLife, and is zero for all others.
+	LongLife time.Duration `cbor:"4,keyasint,omitempty" level:"3"`
 }
 
 func (c RecordCertificate) holder(s *State) Actor {
@@ -67,7 +70,11 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 	if err := c.warranted(x, token); err != nil {
 		return err
 	}
-	if err := c.Certificate.recordable(x, x.state.now); err != nil {
+	extension, err := c.extension(token != nil)
+	if err != nil {
+		return err
+	}
+	if err := c.Certificate.recordable(x, x.state.now.Add(extension)); err != nil {
 		return err
 	}
 	if err := c.checkHolder(x); err != nil {
@@ -82,6 +89,19 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 			"check the clocks of the client and the nodes (conclave status)", RequestHorizon)
 	}
 	return x.demandIf(token != nil || !c.renews(x), approveGrant)
+}
+
+// extension is by how much the certificate may outlast MaxCertificateLife.
+func (c RecordCertificate) extension(token bool) (time.Duration, error) {
+	switch life := warrant.LifeOf(c.Certificate.NotBefore.Time(), c.Certificate.NotAfter.Time()); {
+	case c.LongLife == 0:
+		return 0, nil
+	case token || c.Certificate.Role != RoleUser:
+		return 0, invalid("only a user's certificate can last longer than 398 days")
+	case c.LongLife != life || life > MaxApplianceLife:
+		return 0, invalid("the certificate lasts %s, its request says %s, and the limit is %s", life, c.LongLife, MaxApplianceLife)
+	}
+	return max(0, c.LongLife+clockGrace-MaxCertificateLife), nil
 }
 
 // renews reports whether the caller gets one more of his own, for no longer than the one that he calls with. That gives nobody anything.
@@ -216,7 +236,7 @@ func ClientRoles() []Role { return []Role{RoleAdministrator, RoleAuditor, RoleUs
 func (c Certificate) record(x *execution) {
 	id := ActorOf(x.state.cluster.ID, c.Role, c.Name)
 	c.IssuedAt, c.RevokedAt, c.Reason, c.By, c.With = x.index, 0, "", x.entry.Actor, x.entry.Credential.Serial
-	c.Origin = ""
+	c.Origin, c.Addresses = "", nil
 	if before, known := x.state.Certificate(x.entry.Credential); known && c.By == id && c.Token == nil {
 		c.By, c.Origin = before.By, before.origin()
 	}

@@ -478,5 +478,11 @@ func (c CreateToken) requested() Command {
 // requested has the certificate's life in the place of its end.
 func (c RecordCertificate) requested() Command {
 	life := Credential{NotAfter: c.Certificate.NotAfter - c.Certificate.NotBefore}
-	return RecordCertificate{Certificate: Certificate{Credential: life, Role: c.Certificate.Role, Name: c.Certificate.Name}, Returning: c.Returning}
+	if c.LongLife != 0 { // which says the same; approvers would read so large a NotAfter as a date
+		life = Credential{}
+	}
+	return RecordCertificate{
+		Certificate: Certificate{Credential: life, Role: c.Certificate.Role, Name: c.Certificate.Name},
+		Returning:   c.Returning, LongLife: c.LongLife,
+	}
 }

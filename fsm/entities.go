@@ -212,6 +212,8 @@ type Certificate struct {
 	With       string `cbor:"9,keyasint,omitempty"`  // serial of the certificate with which it was issued or renewed. A name may be used by somebody else, a certificate is one person's
 	Origin     string `cbor:"10,keyasint,omitempty"` // of a renewal by its holder: serial of the certificate that somebody else issued, with which it began
 	Token      *Token `cbor:"11,keyasint,omitempty"` // nil, unless this is an API token
+	// Addresses are those of the machines that use it for KMIP objects: see RecordClientAddress.
+	Addresses []string `cbor:"12,keyasint,omitempty" level:"3"`
 }
 
 // Identity is somebody who has had a certificate: a person or a program, by role and name. Rights and logs know him by this name, so it is his for ever.

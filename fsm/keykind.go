@@ -110,6 +110,7 @@ var (
 	derivedRemedies = []Remedy{
 		{"rewrap", "call rewrap of Vault's API with each ciphertext, its context and the parameter reason: conclave help stolen-key"},
 	}
+	objectUses     = []Action{OpFetch, OpObjectEncrypt, OpObjectDecrypt}
 	issuerUses     = []Action{OpIssue, OpIssueCA, OpSignStatus, OpVerify}
 	issuerCommands = []Action{"key.set-issuer", "key.set-template", "key.delete-template", "key.revoke-issued"}
 )
@@ -194,7 +195,7 @@ var keyKinds = [...]KeyKind{
 	// A database needs its object for as long as it has data. Only the client creates objects, so no file describes them.
 	{
 		Name: "kmip-object", Noun: "a KMIP object", Marks: Marks{Object: true},
-		Uses: []Action{OpFetch}, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject, ActionRenameObject},
+		Uses: objectUses, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject, ActionRenameObject},
 		Protocols:  ProtocolVault,
 		NotRotated: "it is a KMIP object, which only its client replaces",
 		CreatedBy:  "it is a KMIP object, which only its client creates: remove it from the file",

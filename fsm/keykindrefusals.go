@@ -22,6 +22,8 @@ func (a attempt) ifNotOfKind(p Permission) Permission {
 			op.Verb())
 	case op == OpFetch:
 		return denyUse(CodeUnsupported, "the key is not a KMIP object, and is never handed out")
+	case (op == OpObjectEncrypt || op == OpObjectDecrypt) && !a.is(belowStrictKinds):
+		return denyUse(CodeUnsupported, "the key is not a KMIP object")
 	case is.Object:
 		return denyUse(CodeUnsupported, "the key is a KMIP object, which clients fetch: it cannot be used to %s", op.Verb())
 	case op.ServesTang():

@@ -14,6 +14,8 @@ import (
 // Actions on KMIP objects. A client's Revoke is ActionRevoke.
 const (
 	OpFetch             Action = "key.kmip-get"
+	OpObjectEncrypt     Action = "key.kmip-encrypt"
+	OpObjectDecrypt     Action = "key.kmip-decrypt"
 	ActionCreateObject  Action = "key.kmip-create"
 	ActionRekeyObject   Action = "key.kmip-rekey"
 	ActionUpdateObject  Action = "key.kmip-update"

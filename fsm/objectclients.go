@@ -1,9 +1,80 @@
 package fsm
 
-import "slices"
+import (
+	"net/netip"
+	"slices"
+	"time"
+)
 
-// ObjectClientsEnding lists the KMIP clients that have a certificate which ends by a time, and was neither renewed nor revoked.
-// Each issued certificate counts by itself, since replicas share a name. A client whose certificates have all expired stays listed.
+const (
+	// MaxApplianceLife bounds the certificate of a device that cannot renew it. It can be revoked at any time, like any other.
+	MaxApplianceLife = 3650 * 24 * time.Hour
+	// MaxClientAddresses bounds the addresses that are told apart for one certificate.
+	MaxClientAddresses = 16
+
+	// otherAddresses stands for all further ones. Nothing removes it, so the certificate counts as in use until it is revoked.
+	otherAddresses = "others"
+)
+
+// RecordClientAddress says that a machine has a certificate. Replicas share copies of one, and often only the primary renews it. A
+// database may call only when it starts, so the state has to remember who still holds the old one.
+//
+// The first time that an address shows a certificate, it leaves the holder's certificates that expire sooner. If it then shows one of
+// those again, it stays there: several machines may be behind it.
+type RecordClientAddress struct {
+	Serial  string `cbor:"1,keyasint,omitempty"`
+	Address string `cbor:"2,keyasint,omitempty"` // an IP address
+}
+
+func (RecordClientAddress) by(s *State, from NodeID) bool { return s.enrolled(from) }
+
+// Changes reports whether the command would change the state.
+func (c RecordClientAddress) Changes(s *State) bool {
+	shown := s.CertificateRecord(c.Serial)
+	return shown != nil && shown.Role == RoleUser && shown.Token == nil && shown.RevokedAt == 0 &&
+		len(shown.Addresses) <= MaxClientAddresses && !slices.Contains(shown.Addresses, c.Address)
+}
+
+func (c RecordClientAddress) apply(x *execution) error {
+	if a, err := netip.ParseAddr(c.Address); err != nil || a.Zone() != "" {
+		return invalid("%q is not an IP address", clip(c.Address))
+	}
+	if !c.Changes(x.state) {
+		return nil
+	}
+	shown, address := *x.state.CertificateRecord(c.Serial), c.Address
+	if len(shown.Addresses) == MaxClientAddresses {
+		address = otherAddresses
+	}
+	shown.Addresses = append(slices.Clone(shown.Addresses), address)
+	x.state.certificates.Set(shown.Serial, &shown)
+	for _, old := range x.state.certificates.Values() {
+		i := slices.Index(old.Addresses, c.Address)
+		if i >= 0 && old.Role == shown.Role && old.Name == shown.Name && old.NotAfter.Before(shown.NotAfter) {
+			left := *old
+			left.Addresses = append([]string(nil), slices.Concat(old.Addresses[:i], old.Addresses[i+1:])...) // nil if empty, as when decoded
+			x.state.certificates.Set(left.Serial, &left)
+		}
+	}
+	return nil
+}
+
+// CertificatesInUse lists the KMIP clients' certificates that end by a time, although a machine still holds them. Expired ones are
+// among them until they are revoked. The records must not be modified.
+func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
+	clients := s.objectClients()
+	s.certificates.Scan(func(_ string, c *Certificate) bool {
+		if len(c.Addresses) > 0 && c.RevokedAt == 0 && !c.NotAfter.After(by) && clients[WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name))] {
+			found = append(found, c)
+		}
+		return true
+	})
+	return found
+}
+
+// ObjectClientsEnding lists the KMIP clients that have a certificate which ends by a time, and was neither renewed nor revoked, or
+// is still in use. Each issued certificate counts by itself, since replicas share a name. A client whose certificates have all expired
+// stays listed.
 func (s *State) ObjectClientsEnding(now, by Time) []Who {
 	clients := s.objectClients()
 	type line struct {
@@ -19,6 +90,9 @@ func (s *State) ObjectClientsEnding(now, by Time) []Who {
 		return true
 	})
 	var ending []Who
+	for _, c := range s.CertificatesInUse(by) {
+		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
+	}
 	for l, end := range ends {
 		if replaced := end.Before(now) && !latest[l.who].Before(now); !end.After(by) && !replaced {
 			ending = append(ending, l.who)
@@ -28,14 +102,12 @@ func (s *State) ObjectClientsEnding(now, by Time) []Who {
 	return slices.Compact(ending)
 }
 
-// objectClients are those whose grants name OpFetch, or give it by a role on a path that has objects.
+// objectClients are those whose grants name a use of objects, or give one by a role on a path that has objects.
 func (s *State) objectClients() map[Who]bool {
 	clients := map[Who]bool{}
 	for _, g := range s.Access().Grants() {
-		if g.Deny || !g.Names(OpFetch.Deed()) {
-			continue
-		}
-		if slices.Contains(g.Actions, string(OpFetch)) || len(s.Objects(g.Scope, ObjectFilter{}, s.now)) > 0 {
+		named := slices.ContainsFunc(g.Actions, func(a string) bool { return slices.Contains(objectUses, Action(a)) })
+		if !g.Deny && (named || g.Names(OpFetch.Deed()) && len(s.Objects(g.Scope, ObjectFilter{}, s.now)) > 0) {
 			clients[g.Who] = true
 		}
 	}

@@ -26,6 +26,7 @@ func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permissio
 	a := newAttempt(op, s.Classes().Record(k.Class), k, &v, reason)
 	a.lockdown = s.cluster.Lockdown(k)
 	a.note(belowStrictKinds, s.FeatureLevel() < strictKindLevel)
+	a.note(notOfKind, a.is(belowStrictKinds) && a.deed.Has(Level3)) // no kind had such a use at the earlier levels
 	a.note(duplicateCompromised, v.StolenTwin(s))
 	a.note(lockedDown, a.lockdown != nil)
 	if s.cluster.Hold.Holds(k) {

@@ -66,7 +66,7 @@ func readPermitTable(t *testing.T) (columns []string, rows map[string][]string) 
 func TestPermitIsTheTable(t *testing.T) {
 	columns, rows := readPermitTable(t)
 	for d := range fsm.Deeds() {
-		if !d.Uses() || d.Action == fsm.OpFetch { // which needs an object: see TestOnlyObjectsAreFetched
+		if !d.Uses() || fsm.KindNamed("kmip-object").Allows(d.Action) { // which need an object: see TestOnlyObjectsAreFetched
 			continue
 		}
 		op := d.Action

@@ -30,7 +30,8 @@ func TestPeopleSignEveryField(t *testing.T) {
 	signs(t, nil, func(terms warrant.Terms) []byte { serial := warrant.Warrant{Token: &terms}.Serial(); return serial[:] })
 	// The rest of a certificate's record is written when it comes into force.
 	appointed := func(c Certificate) []byte { return AppointmentMessage([32]byte{}, 1, c, false) }
-	signs(t, []string{"IssuedAt", "RevokedAt", "Reason", "By", "With", "Origin", "Token"}, appointed) // one with a Token is refused
+	// One with a Token is refused.
+	signs(t, []string{"IssuedAt", "RevokedAt", "Reason", "By", "With", "Origin", "Addresses", "Token"}, appointed)
 	signs(t, nil, func(c Credential) []byte { return appointed(Certificate{Credential: c}) })
 	// DER is made of the record, and nobody's before that is in force.
 	signs(t, []string{"DER", "Signatures"}, func(a Appointment) []byte { return AppointmentMessage([32]byte{}, 1, a.Certificate, a.Sole) })

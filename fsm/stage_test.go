@@ -78,7 +78,7 @@ func (s *stage) warranted(e fsm.Entry, issuer string, c fsm.Certificate) fsm.Ent
 	serial := g.Serial()
 	s.serials[c.Serial] = hex.EncodeToString(serial[:])
 	c.Serial = s.serials[c.Serial]
-	e.Command = fsm.RecordCertificate{Certificate: c, Signature: signature, Returning: asked.Returning}
+	e.Command = fsm.RecordCertificate{Certificate: c, Signature: signature, Returning: asked.Returning, LongLife: asked.LongLife}
 	return e
 }
 

@@ -15,6 +15,8 @@ require (
 	github.com/hashicorp/go-kms-wrapping/wrappers/transit/v2 v2.0.13
 	github.com/hashicorp/vault/api v1.23.0
 	github.com/openbao/go-kms-wrapping/v2 v2.6.0
+	github.com/openbao/go-kms-wrapping/wrappers/kmip/v2 v2.2.0
+	github.com/ovh/kmip-go v0.3.3
 	github.com/pquerna/otp v1.5.0
 	github.com/sigstore/sigstore v1.10.3
 	github.com/sigstore/sigstore/pkg/signature/kms/hashivault v1.10.3

@@ -336,6 +336,16 @@ func (a *Authority) present(ctx context.Context, s *fsm.State) (*pki.Authority, 
 	return &pki.Authority{Certificate: c, Key: key}, err
 }
 
+// forClients is the vault's own authority. The founder's signs no client's certificate, because it is about to be replaced.
+func (a *Authority) forClients(ctx context.Context) (*pki.Authority, error) {
+	a.seal.AwaitAuthority(ctx, comingTime)
+	s := a.plane.State()
+	if s.Cluster().Authority.Key == "" {
+		return nil, fmt.Errorf("%w: the cluster has no CA of its own until it is first unsealed", hsm.ErrSealed)
+	}
+	return a.present(ctx, s)
+}
+
 // certify signs the certificate of a node that custodians have put into the roster.
 func (a *Authority) certify(ctx context.Context, from fsm.NodeID, q certifyQuestion) ([]byte, error) {
 	if len(q.APINames) > 0 && from != q.Node {

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/factors"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/oidc"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/objects"
 	"github.com/conclave-vault/conclave/vault/replica"
@@ -202,6 +203,7 @@ func New(cfg Config) (*Vault, error) {
 		AnchorTrouble: v.anchors.trouble,
 		TangAddr:      cfg.TangAddr,
 		Datacenter:    cfg.Datacenter,
+		Authority:     func(ctx context.Context) (*pki.Authority, error) { return v.Authority.forClients(ctx) },
 	})
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp
@@ -209,6 +211,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
 	v.Objects = objects.New(objects.Config{
 		Control: v.Control, Seal: v.Seal, Guard: g, Token: cfg.Token, NewKeyID: newKeyID, Generate: v.Keys.generate, Written: v.Keys.written,
+		NoteAddress: v.Members.NoteAddress,
 	})
 	v.Tang = tang.New(v.Control, g)
 	secrets := func(kind secretKind) ownSecrets { return ownSecrets{kind: kind, keys: v.Keys, crypto: v.Crypto} }

@@ -47,6 +47,7 @@ type Log struct {
 	Also func(remote net.Addr, purpose string, err error)
 
 	log          *slog.Logger
+	port         string // of a remote address that names none: see At
 	by           string // name of the attribute that they are counted by
 	one, counted string // messages
 
@@ -62,13 +63,17 @@ type Log struct {
 type source struct {
 	lines   *rate.Limiter
 	key     string
+	port    string // of the last one that was counted
 	counted int
 	timer   *time.Timer // runs while something is counted
 }
 
 // New makes the log of the connections refused at the port of that name.
 func New(log *slog.Logger, port string) *Log {
-	return &Log{log: log.With("port", port), by: "remote", one: Message, counted: CountMessage, all: rate.NewLimiter(perSecondAll, burstAll), sources: map[string]*source{}}
+	return &Log{
+		log: log, port: port, by: "remote", one: Message, counted: CountMessage,
+		all: rate.NewLimiter(perSecondAll, burstAll), sources: map[string]*source{},
+	}
 }
 
 // NewRequests makes the log of the requests refused there. It is another one, so that strangers without a certificate cannot silence it.
@@ -83,9 +88,25 @@ func (l *Log) Refused(remote net.Addr, purpose string, err error) {
 	if l.Also != nil {
 		l.Also(remote, purpose, err)
 	}
-	if l.line(name(Source(remote))) {
-		l.log.Warn(l.one, "purpose", short(purpose), "remote", addr(remote), "err", short(err.Error()))
+	if port := PortOf(remote, l.port); l.line(name(Source(remote)), port) {
+		l.log.Warn(l.one, "port", port, "purpose", short(purpose), "remote", addr(remote), "err", short(err.Error()))
 	}
+}
+
+// At marks a remote address as that of a peer at another port, which shares a Log and its limits.
+func At(port string, remote net.Addr) net.Addr { return peerAt{remote, port} }
+
+type peerAt struct {
+	net.Addr
+	port string
+}
+
+// PortOf returns the port that At has marked an address with, or else the usual one.
+func PortOf(remote net.Addr, usual string) string {
+	if p, marked := remote.(peerAt); marked {
+		return p.port
+	}
+	return usual
 }
 
 // Request is one that was refused. Its texts may be as long as a caller likes.
@@ -98,9 +119,9 @@ type Request struct {
 
 // RefusedRequest writes, or counts, a refused request.
 func (l *Log) RefusedRequest(r Request) {
-	if l.line(short(r.Caller)) {
-		l.log.Warn(l.one, "method", short(r.Method), "subject", short(r.Subject), "caller", short(r.Caller), "serial", short(r.Serial),
-			"remote", addr(r.Remote), "err", short(r.Err.Error()))
+	if port := PortOf(r.Remote, l.port); l.line(short(r.Caller), port) {
+		l.log.Warn(l.one, "port", port, "method", short(r.Method), "subject", short(r.Subject), "caller", short(r.Caller),
+			"serial", short(r.Serial), "remote", addr(r.Remote), "err", short(r.Err.Error()))
 	}
 }
 
@@ -112,7 +133,7 @@ func (l *Log) Total() uint64 {
 }
 
 // line takes one, or counts.
-func (l *Log) line(key string) bool {
+func (l *Log) line(key, port string) bool {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +142,7 @@ func (l *Log) line(key string) bool {
 	if s.lines.TokensAt(now) >= 1 && l.all.AllowN(now, 1) {
 		return s.lines.AllowN(now, 1)
 	}
-	s.counted++
+	s.counted, s.port = s.counted+1, port
 	if s.timer == nil && !l.closed {
 		s.timer = time.AfterFunc(Window, func() { l.report(s) })
 	}
@@ -161,11 +182,11 @@ func (l *Log) forget(now time.Time) {
 // report writes what was counted of a source.
 func (l *Log) report(s *source) {
 	l.mu.Lock()
-	counted := s.counted
+	counted, port := s.counted, s.port
 	s.counted, s.timer = 0, nil
 	l.mu.Unlock()
 	if counted != 0 {
-		l.log.Warn(l.counted, l.by, s.key, "refused", counted, "within", Window.String())
+		l.log.Warn(l.counted, "port", port, l.by, s.key, "refused", counted, "within", Window.String())
 	}
 }
 

@@ -191,7 +191,8 @@ func limitPage(p *page) {
 		"wait before a destruction", period(fsm.MaxDestroyWait))
 	section("Identities and rights",
 		"identities", count(fsm.MaxIdentities), "valid client certificates", count(fsm.MaxCertificates),
-		"lifetime of a client certificate", period(pki.MaxClientLife), "lifetime of a login session", period(fsm.MaxSessionLife),
+		"lifetime of a client certificate", period(pki.MaxClientLife), "lifetime of a KMIP client's certificate", period(fsm.MaxApplianceLife),
+		"lifetime of a login session", period(fsm.MaxSessionLife),
 		"lifetime of an administrator's API token", period(fsm.MaxAdministratorToken), "grants", count(fsm.MaxGrants),
 		"groups", count(fsm.MaxGroups), "members of one group", count(fsm.MaxMembers), "groups in one login", count(fsm.MaxSessionGroups),
 		"trusted external CAs", count(fsm.MaxForeignAuthorities))

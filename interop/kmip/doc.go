@@ -1,2 +1,2 @@
-// Package kmip runs KMIP clients against Conclave: PyKMIP, MongoDB's libmongocrypt, and Ceph's RADOS Gateway.
+// Package kmip runs KMIP clients against Conclave: PyKMIP, MongoDB's libmongocrypt, kmip-go, OpenBao's seal, and Ceph's RADOS Gateway.
 package kmip

@@ -26,6 +26,9 @@ func TestThePageOnKMIP(t *testing.T) {
 	says(t, page.Next("--for mysql"), `"client_key": "`+c.Dir+`/orders-db/orders-db.key"`)
 	page.Next("orders-replica")
 	says(t, page.Next("kmip create"), "rgw_crypt_kmip_addr = "+c.Nodes[0].KMIP)
+	says(t, page.Next("--for appliance"), "filer/filer.crt: OK")
+	says(t, page.Next("--csr"), "san/san.crt")
+	says(t, page.Next("--no-fetch"), "kmip/bao/")
 	says(t, page.Next("key suspend"), "photos")
 	says(t, c.Run(t, "conclave report access --prefix kmip/ceph/ --who ceph --csv"), "kmip-get")
 	says(t, c.Run(t, "conclave report inventory --prefix kmip/ceph/ -o json"), `"handed_out":true`)
@@ -55,7 +58,7 @@ func TestPyKMIP(t *testing.T) {
 	t.Parallel()
 	c := rig.Start(t, "--nodes", "1", "--hsm", "softhsm")
 	c.Run(t, "conclave kmip client app --out app --for pykmip -o json | jq -r .settings >pykmip.conf")
-	says(t, c.Run(t, python+"pykmip_client.py 2>&1"), "Ran 5 tests")
+	says(t, c.Run(t, python+"pykmip_client.py 2>&1"), "Ran 6 tests")
 }
 
 // TestLibmongocrypt: what was encrypted through one node is decrypted through another, after the first was killed.

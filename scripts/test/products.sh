@@ -83,6 +83,9 @@ part cosign "an image (cosign), a Debian package, a jar and a Windows program ar
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
   package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
   install="jq sqlite3 $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
+part kmip-clients "OpenSSL accepts appliances' certificates; kmip-go and OpenBao's seal encrypt by KMIP" slice=24 \
+  package=interop/kmip tests="TestKMIPGo TestOpenBaosSeal TestAppliances TestAReplicaKeepsTheAlert" install="jq openssl $pykmip" \
+  covers="$kmip vault/identity/pki/ vault/identity/members/appliances cmd/internal/commands/credentials/renew"
 part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" slice=28 \
   package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"

@@ -68,7 +68,7 @@ func (s clusterServer) IssueCertificate(ctx context.Context, r *vaultpb.IssueCer
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssueCertificateReply, error) {
 		cert, rec, index, err := s.vault.Members.IssueCertificate(ctx, c, fsm.RequestID(r.GetRequestId()), members.CertificateRequest{
 			Role: fsm.Role(r.GetRole()), Name: r.GetName(), CSR: r.GetCsr(), Life: duration(r.GetTtl()), Returning: r.GetReturning(),
-			Signature: warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
+			Chained: r.GetChained(), Signature: warrant.Signature{Key: r.GetSigningKey(), Value: r.GetSignature()},
 		})
 		if err != nil {
 			return nil, err

@@ -104,7 +104,7 @@ func conversions() map[string]conversion {
 		"certificate": {certificate, func() proto.Message { return certificateToPB(*certificate) }, map[string][]string{
 			"revoked": {"RevokedAt"}, "revoked_index": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"},
 		},
-			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own"}},
+			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own", "Addresses": "the alert names them"}},
 		"checkpoint":  {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
 		"proven":      {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
 		"record":      {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},

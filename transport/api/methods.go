@@ -58,6 +58,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Objects_CreateObject_FullMethodName:  {Cost: pipeline.KeyGeneration, Relayed: true},
 	vaultpb.Objects_GetObject_FullMethodName:     {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Objects_FetchObject_FullMethodName:   {Cost: pipeline.KeyUse, Action: fsm.OpFetch, Relayed: true},
+	vaultpb.Objects_EncryptObject_FullMethodName: {Cost: pipeline.KeyUse, Action: fsm.OpObjectEncrypt, Relayed: true},
+	vaultpb.Objects_DecryptObject_FullMethodName: {Cost: pipeline.KeyUse, Action: fsm.OpObjectDecrypt, Relayed: true},
 	vaultpb.Objects_LocateObjects_FullMethodName: {CostOf: costOfLocate, Relayed: true},
 	vaultpb.Objects_UpdateObject_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Objects_DestroyObject_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},

@@ -226,6 +226,16 @@ func (c *Client) FetchObject(ctx context.Context, in *vaultpb.ObjectRequest, opt
 	return invoke[vaultpb.FetchObjectReply](ctx, c, vaultpb.Objects_FetchObject_FullMethodName, in, opts)
 }
 
+// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+func (c *Client) EncryptObject(ctx context.Context, in *vaultpb.ObjectCipherRequest, opts ...grpc.CallOption) (*vaultpb.ObjectCipherReply, error) {
+	return invoke[vaultpb.ObjectCipherReply](ctx, c, vaultpb.Objects_EncryptObject_FullMethodName, in, opts)
+}
+
+// DecryptObject undoes EncryptObject. Every ciphertext that it rejects gets the same NOT_VERIFIED.
+func (c *Client) DecryptObject(ctx context.Context, in *vaultpb.ObjectCipherRequest, opts ...grpc.CallOption) (*vaultpb.ObjectCipherReply, error) {
+	return invoke[vaultpb.ObjectCipherReply](ctx, c, vaultpb.Objects_DecryptObject_FullMethodName, in, opts)
+}
+
 // LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
 func (c *Client) LocateObjects(ctx context.Context, in *vaultpb.LocateObjectsRequest, opts ...grpc.CallOption) (*vaultpb.LocateObjectsReply, error) {
 	return invoke[vaultpb.LocateObjectsReply](ctx, c, vaultpb.Objects_LocateObjects_FullMethodName, in, opts)

@@ -129,9 +129,9 @@ func radosGateway(t *testing.T, p peer) {
 }
 
 func cephCSI(t *testing.T, p peer) {
-	const encrypt = 0x1F
+	const sign = 0x21
 	equal(t, p.do(ttlv.OpDiscoverVersions, ttlv.Version(1, 4)).Content(), ttlv.Version(1, 4).Encode())
-	p.fails(ttlv.OperationNotSupported, encrypt, uid(p.create()))
+	p.fails(ttlv.OperationNotSupported, sign, uid(p.create())) // its Encrypt and Decrypt are in TestCephCSI
 }
 
 func vSphere(t *testing.T, p peer) {

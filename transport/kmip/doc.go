@@ -6,6 +6,7 @@
 //	operations   the table of operations, and those that concern no object
 //	create       Create, Register and ReKey
 //	object       Get, Activate, Revoke and Destroy
+//	cipher       Encrypt and Decrypt
 //	attributes   which attributes exist, and their conversion
 //	edit         the operations on attributes
 //	locate       Locate

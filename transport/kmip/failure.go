@@ -33,6 +33,7 @@ var reasons = map[kind.Kind]ttlv.Reason{
 	kind.NeedsApproval:   ttlv.PermissionDenied,
 	kind.KeyState:        ttlv.PermissionDenied,
 	kind.Budget:          ttlv.PermissionDenied,
+	kind.NotVerified:     ttlv.CryptographicFailure,
 	kind.Unsupported:     ttlv.FeatureNotSupported,
 }
 

@@ -141,6 +141,9 @@ var fieldTypes = map[ttlv.Tag]ttlv.Type{
 	ttlv.TagUniqueIdentifier: ttlv.TypeText, ttlv.TagAttributeName: ttlv.TypeText, ttlv.TagAttributeIndex: ttlv.TypeInteger,
 	ttlv.TagMaximumItems: ttlv.TypeInteger, ttlv.TagOffsetItems: ttlv.TypeInteger, ttlv.TagStorageStatusMask: ttlv.TypeInteger,
 	ttlv.TagKeyFormatType: ttlv.TypeEnumeration, ttlv.TagOffset: ttlv.TypeInterval, ttlv.TagCompromiseOccurrenceDate: ttlv.TypeDateTime,
+	ttlv.TagCryptographicParameters: ttlv.TypeStructure, ttlv.TagData: ttlv.TypeBytes, ttlv.TagIV: ttlv.TypeBytes,
+	ttlv.TagAssociatedData: ttlv.TypeBytes, ttlv.TagAuthenticationTag: ttlv.TypeBytes, ttlv.TagTagLength: ttlv.TypeInteger,
+	ttlv.TagRandomIV: ttlv.TypeBoolean, ttlv.TagInitIndicator: ttlv.TypeBoolean, ttlv.TagFinalIndicator: ttlv.TypeBoolean,
 }
 
 func checkTypes(item ttlv.Item) error {

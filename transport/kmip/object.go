@@ -62,12 +62,8 @@ func (b *batch) get(ctx context.Context, payload ttlv.Item) ([]ttlv.Item, error)
 		return nil, fail(ttlv.FeatureNotSupported, "key wrapping is not supported")
 	}
 	reply, err := b.objects.FetchObject(ctx, &vaultpb.ObjectRequest{Key: id})
-	if k := kind.Of(err); k == kind.Denied || k == kind.KeyState || k == kind.InvalidArgument || k == kind.NotFound {
-		_, unseen := b.describe(ctx, payload) // only a client who can see the object hears why it is refused
-		return nil, cmp.Or(unseen, err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, b.concealed(ctx, payload, err)
 	}
 	b.secrets = append(b.secrets, reply.GetSecret())
 	c := reply.GetContent()

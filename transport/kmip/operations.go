@@ -36,6 +36,8 @@ func init() { // not in the declaration: Query reads the table
 		{ttlv.OpDestroy, 0, (*batch).destroy},
 		{ttlv.OpQuery, 0, (*batch).query},
 		{ttlv.OpDiscoverVersions, 1, (*batch).discoverVersions},
+		{ttlv.OpEncrypt, 2, (*batch).encrypt},
+		{ttlv.OpDecrypt, 2, (*batch).decrypt},
 	}
 }
 

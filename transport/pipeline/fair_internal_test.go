@@ -84,7 +84,7 @@ func TestAFullPortMakesRoom(t *testing.T) {
 	p.proved.all, p.proved.kept = 5, 0
 	var conns []*apiConn
 	connect := func(name string) error {
-		c := p.admit(remoteConn{addr: &net.TCPAddr{}})
+		c := p.admit(remoteConn{addr: &net.TCPAddr{}}, "")
 		conns = append(conns, c)
 		return c.prove(&visitor{who: policy.Principal{ID: fsm.ActorOf("c", fsm.RoleUser, name)}})
 	}

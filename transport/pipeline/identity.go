@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -69,6 +71,10 @@ func newVisitor(state tls.ConnectionState, remote net.Addr, now clock) *visitor 
 	v.shown, v.serial, v.name, v.until = true, pki.Serial(c), pki.Serial(c), c.NotAfter
 	v.proved = pki.Fingerprint(c)
 	id, err := pki.ParseID(c)
+	if err != nil && !slices.ContainsFunc(c.URIs, func(u *url.URL) bool { return u.Scheme == "spiffe" }) {
+		err = fmt.Errorf("this cluster did not issue the certificate %.80q; get one with conclave kmip client or conclave pki issue",
+			c.Subject.CommonName)
+	}
 	if err == nil && v.serial == "" { // a zero: only a node itself has a name and no certificate
 		err = errors.New("the certificate has no serial number")
 	}

@@ -93,7 +93,7 @@ func TestCallerNeedsAVerifiedName(t *testing.T) {
 	}{
 		"no connection":                     {visitorOf(t.Context()), "no connection"},
 		"no certificate":                    {showing(), "no credential was presented"},
-		"no name":                           {showing(a.Certificate), "exactly one spiffe:// name"},
+		"no name":                           {showing(a.Certificate), "this cluster did not issue"},
 		"expired since the connection came": {showing(&late), "it expired on"},
 	} {
 		t.Run(name, func(t *testing.T) {

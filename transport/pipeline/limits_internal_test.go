@@ -84,7 +84,7 @@ func TestThePortsPlaces(t *testing.T) {
 	p = newPort(nil, silent(), everybody, func() map[*apiConn]bool { return p.conns }) // none is idle
 	var open []*apiConn
 	from := func(host int) *apiConn {
-		c := p.admit(remoteConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: 1}})
+		c := p.admit(remoteConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: 1}}, "")
 		open = append(open, c)
 		return c
 	}

@@ -54,7 +54,8 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	switch m := r.message.(type) {
 	case *vaultpb.ResolveKeyRequest:
 		id = m.GetId()
-	case *vaultpb.ObjectRequest, *vaultpb.UpdateObjectRequest, *vaultpb.ChangeObjectRequest, *vaultpb.RenameObjectRequest:
+	case *vaultpb.ObjectRequest, *vaultpb.UpdateObjectRequest, *vaultpb.ChangeObjectRequest, *vaultpb.RenameObjectRequest,
+		*vaultpb.ObjectCipherRequest:
 		id = r.subject
 	case *vaultpb.CreateObjectRequest:
 		id = m.GetReplaces()

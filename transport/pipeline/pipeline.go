@@ -86,7 +86,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	s.refusals = refusal.New(cfg.Logger, "api")
 	s.refusals.Also = func(remote net.Addr, purpose string, err error) {
 		if !errors.Is(err, errHungUp) && !errors.Is(err, errNotReady) { // neither says anything against the peer
-			s.door.record.RefuseConnection("api", remote, purpose, err)
+			s.door.record.RefuseConnection(refusal.PortOf(remote, "api"), remote, purpose, err)
 		}
 	}
 	var callers policy.Identified // each limit asks about every call

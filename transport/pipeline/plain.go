@@ -27,7 +27,7 @@ type plainConn struct {
 func (p *port) acceptPlain(ctx context.Context, l net.Listener, to *handover, now clock) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for {
-		conn, err := p.acceptFrom(l)
+		conn, err := p.acceptFrom(l, to.name)
 		switch {
 		case err == nil:
 			<-p.greetings // there is no handshake

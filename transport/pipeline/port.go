@@ -46,10 +46,11 @@ func newPort(l net.Listener, refusals *refusal.Log, known func(policy.Principal)
 }
 
 // Accept implements net.Listener.
-func (p *port) Accept() (net.Conn, error) { return p.acceptFrom(p.Listener) }
+func (p *port) Accept() (net.Conn, error) { return p.acceptFrom(p.Listener, "") }
 
-// acceptFrom accepts a connection at any of the node's listeners for clients, which share the port's limits.
-func (p *port) acceptFrom(l net.Listener) (net.Conn, error) {
+// acceptFrom accepts a connection at any of the node's listeners for clients, which share the port's limits. name is what the
+// logs call a listener other than the API's.
+func (p *port) acceptFrom(l net.Listener, name string) (net.Conn, error) {
 	select {
 	case p.greetings <- struct{}{}:
 	case <-p.closed:
@@ -60,7 +61,7 @@ func (p *port) acceptFrom(l net.Listener) (net.Conn, error) {
 		<-p.greetings
 		return nil, err
 	}
-	return p.admit(raw), nil
+	return p.admit(raw, name), nil
 }
 
 // Close implements net.Listener.
@@ -70,8 +71,8 @@ func (p *port) Close() error {
 }
 
 // admit gives a connection a place among those without a handshake, if need be another one's, which ends.
-func (p *port) admit(raw net.Conn) *apiConn {
-	c := &apiConn{Conn: raw, port: p}
+func (p *port) admit(raw net.Conn, listener string) *apiConn {
+	c := &apiConn{Conn: raw, port: p, listener: listener}
 	c.exit = newExit(sureClock(), c.late)
 	p.mu.Lock()
 	evicted := c.wait()
@@ -120,6 +121,7 @@ func (p *port) expel() {
 type apiConn struct {
 	net.Conn
 	port       *port
+	listener   string        // see acceptFrom
 	used       atomic.Uint64 // port.ticks at its last call
 	handedOver atomic.Bool   // by gRPC's server to the other one
 	evicted    error         // under port.mu, as what follows: why it lost its place before it had proved anything
@@ -129,6 +131,14 @@ type apiConn struct {
 	visitor    *visitor // nil until the handshake is over
 	client     client
 	holder     policy.Principal // by whose credential it has a client's place
+}
+
+// RemoteAddr implements net.Conn. The address tells the log of refusals at which listener the connection arrived.
+func (c *apiConn) RemoteAddr() net.Addr {
+	if c.listener == "" {
+		return c.Conn.RemoteAddr()
+	}
+	return refusal.At(c.listener, c.Conn.RemoteAddr())
 }
 
 // wait gives the connection a stranger's place. The caller holds port.mu, and closes the connection whose place that was.

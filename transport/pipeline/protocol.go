@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/conclave-vault/conclave/cluster/refusal"
 )
 
 // Protocol is a way for clients to reach the node, besides gRPC.
@@ -109,7 +111,7 @@ func (g greeter) greetAt(ctx context.Context, p *port, protocol Protocol) error 
 	var greetings sync.WaitGroup
 	defer greetings.Wait()
 	for {
-		conn, err := p.acceptFrom(l)
+		conn, err := p.acceptFrom(l, protocol.Name)
 		switch {
 		case err == nil:
 			greetings.Go(func() {
@@ -147,7 +149,7 @@ func (l whileReady) Accept() (net.Conn, error) {
 		if why == nil {
 			return conn, nil
 		}
-		l.refused(conn.RemoteAddr(), l.protocol.Name, fmt.Errorf("%w: %w", errNotReady, why))
+		l.refused(refusal.At(l.protocol.Name, conn.RemoteAddr()), l.protocol.Name, fmt.Errorf("%w: %w", errNotReady, why))
 		_ = conn.Close()
 	}
 }

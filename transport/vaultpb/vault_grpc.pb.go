@@ -1877,6 +1877,8 @@ const (
 	Objects_CreateObject_FullMethodName    = "/conclave.vault.v1.Objects/CreateObject"
 	Objects_GetObject_FullMethodName       = "/conclave.vault.v1.Objects/GetObject"
 	Objects_FetchObject_FullMethodName     = "/conclave.vault.v1.Objects/FetchObject"
+	Objects_EncryptObject_FullMethodName   = "/conclave.vault.v1.Objects/EncryptObject"
+	Objects_DecryptObject_FullMethodName   = "/conclave.vault.v1.Objects/DecryptObject"
 	Objects_LocateObjects_FullMethodName   = "/conclave.vault.v1.Objects/LocateObjects"
 	Objects_UpdateObject_FullMethodName    = "/conclave.vault.v1.Objects/UpdateObject"
 	Objects_DestroyObject_FullMethodName   = "/conclave.vault.v1.Objects/DestroyObject"
@@ -1900,6 +1902,10 @@ type ObjectsClient interface {
 	GetObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
 	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
 	FetchObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*FetchObjectReply, error)
+	// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+	EncryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error)
+	// DecryptObject undoes EncryptObject. Every ciphertext that it rejects gets the same NOT_VERIFIED.
+	DecryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error)
 	// LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
 	LocateObjects(ctx context.Context, in *LocateObjectsRequest, opts ...grpc.CallOption) (*LocateObjectsReply, error)
 	// UpdateObject replaces the attributes and dates of an object, or activates it.
@@ -1950,6 +1956,26 @@ func (c *objectsClient) FetchObject(ctx context.Context, in *ObjectRequest, opts
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FetchObjectReply)
 	err := c.cc.Invoke(ctx, Objects_FetchObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) EncryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectCipherReply)
+	err := c.cc.Invoke(ctx, Objects_EncryptObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) DecryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ObjectCipherReply)
+	err := c.cc.Invoke(ctx, Objects_DecryptObject_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2049,6 +2075,10 @@ type ObjectsServer interface {
 	GetObject(context.Context, *ObjectRequest) (*ObjectReply, error)
 	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
 	FetchObject(context.Context, *ObjectRequest) (*FetchObjectReply, error)
+	// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+	EncryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error)
+	// DecryptObject undoes EncryptObject. Every ciphertext that it rejects gets the same NOT_VERIFIED.
+	DecryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error)
 	// LocateObjects finds objects in the folders that the caller's grants name, newest first. It fails if there is no such folder.
 	LocateObjects(context.Context, *LocateObjectsRequest) (*LocateObjectsReply, error)
 	// UpdateObject replaces the attributes and dates of an object, or activates it.
@@ -2083,6 +2113,12 @@ func (UnimplementedObjectsServer) GetObject(context.Context, *ObjectRequest) (*O
 }
 func (UnimplementedObjectsServer) FetchObject(context.Context, *ObjectRequest) (*FetchObjectReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchObject not implemented")
+}
+func (UnimplementedObjectsServer) EncryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method EncryptObject not implemented")
+}
+func (UnimplementedObjectsServer) DecryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecryptObject not implemented")
 }
 func (UnimplementedObjectsServer) LocateObjects(context.Context, *LocateObjectsRequest) (*LocateObjectsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method LocateObjects not implemented")
@@ -2179,6 +2215,42 @@ func _Objects_FetchObject_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ObjectsServer).FetchObject(ctx, req.(*ObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_EncryptObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ObjectCipherRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).EncryptObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_EncryptObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).EncryptObject(ctx, req.(*ObjectCipherRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_DecryptObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ObjectCipherRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).DecryptObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_DecryptObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).DecryptObject(ctx, req.(*ObjectCipherRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2345,6 +2417,14 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FetchObject",
 			Handler:    _Objects_FetchObject_Handler,
+		},
+		{
+			MethodName: "EncryptObject",
+			Handler:    _Objects_EncryptObject_Handler,
+		},
+		{
+			MethodName: "DecryptObject",
+			Handler:    _Objects_DecryptObject_Handler,
 		},
 		{
 			MethodName: "LocateObjects",

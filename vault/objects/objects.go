@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,6 +24,8 @@ type Config struct {
 	Seal    *seal.Keeper
 	Guard   *guard.Guard
 	Token   hsm.Token
+	// NoteAddress is told from where each caller shows a certificate. It does not block.
+	NoteAddress func(serial string, from netip.Addr)
 	// NewKeyID returns the ID for a new key, and Generate makes its wrapped material in this node's token.
 	NewKeyID func() fsm.KeyID
 	Generate func(ctx context.Context, b hsm.Binding, exportable bool) (fsm.Material, error)
@@ -184,6 +187,7 @@ func (o *Store) Fetch(ctx context.Context, c policy.Principal, ref string) (Fetc
 
 // find returns the key of a ref, of any kind, without checking access. It asks the leader before it says that there is none.
 func (o *Store) find(ctx context.Context, c policy.Principal, ref string) (*fsm.Key, error) {
+	o.noteCaller(c)
 	if k, _ := keyOf(o.cfg.Control.State(), c, ref); k != nil && k.Object != nil {
 		return k, nil
 	}
@@ -223,7 +227,15 @@ func (o *Store) current(ctx context.Context, c policy.Principal) (*fsm.State, er
 	if err != nil {
 		return nil, err
 	}
+	o.noteCaller(c)
 	return s, cmp.Or(policy.Identify(s, c), o.cfg.Seal.Ready(), o.cfg.Seal.MayUse(s))
+}
+
+// noteCaller keeps track of the machines that hold a certificate, for the alert before it expires.
+func (o *Store) noteCaller(c policy.Principal) {
+	if record := o.cfg.Control.State().CertificateRecord(c.Serial); record != nil && record.Credential == c.Credential {
+		o.cfg.NoteAddress(c.Serial, c.Call.From)
+	}
 }
 
 // Get returns the key of an object, also of one that a client has destroyed.
@@ -283,7 +295,7 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 	}
 	var found []*fsm.Key
 	refusal, admitted := policy.ErrNotUser, false
-	for _, folder := range policy.Folders(s, c, fsm.OpFetch, fsm.ActionCreateObject) {
+	for _, folder := range policy.Folders(s, c, fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt, fsm.ActionCreateObject) {
 		if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Name: fsm.KeyName(folder), Class: fsm.ClassStandard}); err != nil {
 			refusal = err
 			continue

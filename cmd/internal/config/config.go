@@ -45,8 +45,8 @@ type Config struct {
 	// AllowTLS12 lets clients of the API and KMIP ports use TLS 1.2, with ECDHE and AEAD cipher suites only. Default: false, which requires
 	// TLS 1.3.
 	AllowTLS12 bool `yaml:"allow_tls12"`
-	// HostCertificates lists certificates from a public CA, each for one host name. The API port shows one to HTTPS clients that ask for
-	// its name, as Amazon's KMS does. A certificate is loaded again when its files change.
+	// HostCertificates lists certificates from another CA, each for one host name. The API and KMIP ports show one to HTTPS and KMIP
+	// clients that ask for its name (SNI), as Amazon's KMS does. A certificate is loaded again when its files change.
 	HostCertificates []HostCertificate `yaml:"host_certificates"`
 	// Tang is an address at which the node serves Tang, and nothing else, over plain HTTP. Optional.
 	Tang Endpoint `yaml:"tang"`

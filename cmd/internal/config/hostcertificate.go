@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// HostCertificate is an operator's certificate for the API port.
+// HostCertificate is an operator's certificate for the API and KMIP ports.
 type HostCertificate struct {
 	// Host is the DNS name that clients ask for.
 	Host string `yaml:"host"`

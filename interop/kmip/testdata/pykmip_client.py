@@ -1,8 +1,10 @@
 """PyKMIP's client in each version of KMIP. Its settings are those that `conclave kmip client --for pykmip` printed."""
 
 import hashlib
+import itertools
 import unittest
 
+import aes
 from kmip.core import enums
 from kmip.core.factories.attributes import AttributeFactory
 from kmip.pie import objects
@@ -80,6 +82,26 @@ class Client(unittest.TestCase):
         self.assertEqual(client.locate(attributes=[renamed]), [uid])
         client.delete_attribute(uid, attribute_name="Name", attribute_index=0)
         self.assertEqual(client.locate(attributes=[renamed]), [])
+
+    @in_each_version
+    def test_encrypt(self, client: ProxyKmipClient, name: str) -> None:
+        if client.kmip_version < enums.KMIPVersion.KMIP_1_2:
+            return
+        cbc = {"block_cipher_mode": enums.BlockCipherMode.CBC, "padding_method": enums.PaddingMethod.PKCS5}
+        gcm = {"block_cipher_mode": enums.BlockCipherMode.GCM, "tag_length": 16}
+        for bits in (128, 192, 256):
+            uid = client.create(AES, bits, name=name)
+            self.fails(enums.ResultReason.PERMISSION_DENIED, client.encrypt, b"early", uid, cbc)
+            client.activate(uid)
+            key = client.get(uid).value
+            for parameters, own_iv, text in itertools.product((cbc, gcm), (None, bytes(range(16))), (b"x", bytes(16), bytes(1000))):
+                sealed, iv = client.encrypt(text, uid, parameters, own_iv)
+                iv = own_iv or iv
+                want = aes.encrypt(parameters["block_cipher_mode"].name, key, iv, text)
+                tag_apart = parameters is gcm and client.kmip_version == enums.KMIPVersion.KMIP_1_4  # PyKMIP's client drops that field
+                self.assertEqual(sealed, want[:-16] if tag_apart else want)
+                self.assertEqual(client.decrypt(want, uid, parameters, iv), text)
+                self.fails(enums.ResultReason.CRYPTOGRAPHIC_FAILURE, client.decrypt, want[1:], uid, parameters, iv)
 
     @in_each_version
     def test_what_the_server_has(self, client: ProxyKmipClient, name: str) -> None:

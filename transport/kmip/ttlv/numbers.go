@@ -19,6 +19,7 @@ const (
 	TagBatchErrorContinuation   Tag = 0x42000E
 	TagBatchItem                Tag = 0x42000F
 	TagBatchOrder               Tag = 0x420010
+	TagBlockCipherMode          Tag = 0x420011
 	TagCompromiseOccurrenceDate Tag = 0x420021
 	TagCredential               Tag = 0x420023
 	TagCredentialType           Tag = 0x420024
@@ -26,8 +27,10 @@ const (
 	TagCriticalityIndicator     Tag = 0x420026
 	TagCryptographicAlgorithm   Tag = 0x420028
 	TagCryptographicLength      Tag = 0x42002A
+	TagCryptographicParameters  Tag = 0x42002B
 	TagDigestValue              Tag = 0x420035
 	TagHashingAlgorithm         Tag = 0x420038
+	TagIV                       Tag = 0x42003D
 	TagKey                      Tag = 0x42003F
 	TagKeyBlock                 Tag = 0x420040
 	TagKeyCompressionType       Tag = 0x420041
@@ -47,6 +50,7 @@ const (
 	TagObjectType               Tag = 0x420057
 	TagOffset                   Tag = 0x420058
 	TagOperation                Tag = 0x42005C
+	TagPaddingMethod            Tag = 0x42005F
 	TagProtocolVersion          Tag = 0x420069
 	TagProtocolVersionMajor     Tag = 0x42006A
 	TagProtocolVersionMinor     Tag = 0x42006B
@@ -75,8 +79,17 @@ const (
 	TagVendorIdentification     Tag = 0x42009D
 	TagPassword                 Tag = 0x4200A1
 	TagObjectGroupMember        Tag = 0x4200AC
+	TagData                     Tag = 0x4200C2
+	TagRandomIV                 Tag = 0x4200C5
+	TagIVLength                 Tag = 0x4200CD
+	TagTagLength                Tag = 0x4200CE
 	TagOffsetItems              Tag = 0x4200D4
 	TagLocatedItems             Tag = 0x4200D5
+	TagCorrelationValue         Tag = 0x4200D6
+	TagInitIndicator            Tag = 0x4200D7
+	TagFinalIndicator           Tag = 0x4200D8
+	TagAssociatedData           Tag = 0x4200FE
+	TagAuthenticationTag        Tag = 0x4200FF
 )
 
 // Operation is what a batch item asks for.
@@ -99,6 +112,8 @@ const (
 	OpDestroy          Operation = 0x14
 	OpQuery            Operation = 0x18
 	OpDiscoverVersions Operation = 0x1E
+	OpEncrypt          Operation = 0x1F
+	OpDecrypt          Operation = 0x20
 )
 
 // Reason says why an operation failed. All of these exist in KMIP 1.0, whose clients refuse to decode later ones.
@@ -114,6 +129,7 @@ const (
 	MissingData                 Reason = 0x06
 	InvalidField                Reason = 0x07
 	FeatureNotSupported         Reason = 0x08
+	CryptographicFailure        Reason = 0x0A
 	IllegalOperation            Reason = 0x0B
 	PermissionDenied            Reason = 0x0C
 	KeyFormatTypeNotSupported   Reason = 0x10
@@ -131,6 +147,10 @@ const (
 	AlgorithmAES, AlgorithmHMACSHA1, AlgorithmHMACSHA512 uint32 = 3, 7, 0xB // Cryptographic Algorithm
 
 	UsageEncrypt, UsageDecrypt uint32 = 4, 8 // Cryptographic Usage Mask
+
+	ModeCBC, ModeGCM uint32 = 1, 9 // Block Cipher Mode
+
+	PaddingPKCS5 uint32 = 3 // Padding Method
 
 	NameText, NameURI uint32 = 1, 2 // Name Type
 

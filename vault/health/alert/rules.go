@@ -386,8 +386,12 @@ func kmipClientsEnding(f Facts) string {
 	for _, who := range ending[:min(len(ending), shown)] {
 		names = append(names, string(who))
 	}
-	return count(len(ending), "KMIP client has", "KMIP clients have",
-		"a certificate that expires within 30 days, or has expired: "+strings.Join(names, ", "))
+	text := "a certificate that expires within 30 days, or has expired: " + strings.Join(names, ", ")
+	inUse := f.State.CertificatesInUse(f.Now.Add(kmipClientWithin))
+	for _, c := range inUse[:min(len(inUse), shown)] {
+		text += fmt.Sprintf("; %s of %s is still used from %s", c.Serial, c.Name, strings.Join(c.Addresses, ", "))
+	}
+	return count(len(ending), "KMIP client has", "KMIP clients have", text)
 }
 
 func kmipDuplicateNames(f Facts) string {

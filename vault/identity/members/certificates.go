@@ -26,6 +26,7 @@ type CertificateRequest struct {
 	CSR       []byte            // DER, PKCS #10
 	Life      time.Duration     // whole seconds, from that in the request's id on; 0: warrant.DefaultLife
 	Returning bool              // see fsm.Identity
+	Chained   bool              // the cluster's CA signs it: see pki.Authority.IssueClient
 	Signature warrant.Signature // the caller's, over the warrant that says all this: every replica verifies it
 }
 
@@ -41,7 +42,11 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 		return none(err)
 	}
 	q.Life = cmp.Or(q.Life, warrant.DefaultLife)
-	r, err := checkIssue(q.Role, q.Name, q.CSR, q.Life)
+	check := checkIssue
+	if q.Chained {
+		check = checkChained
+	}
+	r, err := check(q.Role, q.Name, q.CSR, q.Life)
 	if err != nil {
 		return none(err)
 	}
@@ -52,14 +57,29 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 	}
 	g := warrant.Warrant{Issuer: string(c.ID), Request: string(id), Role: string(q.Role), Name: q.Name, Key: sha256.Sum256(r.RawSubjectPublicKeyInfo), Life: q.Life, Returning: q.Returning}
 	begin := id.Second().Time()
-	cert, err := pki.NewClient(pki.ID{Cluster: s.ClusterID(), Role: string(q.Role), Name: q.Name}, r.PublicKey, g.Serial(), q.Life, begin)
+	issue := pki.NewClient
+	if q.Chained {
+		authority, err := k.cfg.Authority(ctx)
+		if err != nil {
+			return none(err)
+		}
+		issue = authority.IssueClient
+	}
+	cert, err := issue(pki.ID{Cluster: s.ClusterID(), Role: string(q.Role), Name: q.Name}, r.PublicKey, g.Serial(), q.Life, begin)
 	if err != nil {
 		return none(err)
 	}
 	rec := recorded(cert, q.Role, q.Name)
-	written, err := k.plane.Write(ctx, c, id, []any{q.Role, q.Name, q.CSR, q.Life, q.Returning}, fsm.RecordCertificate{Certificate: rec, Signature: q.Signature, Returning: q.Returning})
+	record := fsm.RecordCertificate{Certificate: rec, Signature: q.Signature, Returning: q.Returning}
+	if q.Life > pki.MaxClientLife {
+		record.LongLife = q.Life
+	}
+	written, err := k.plane.Write(ctx, c, id, []any{q.Role, q.Name, q.CSR, q.Life, q.Returning}, record)
 	if err != nil {
 		return none(err)
+	}
+	if old, _ := s.Certificate(c.Credential); holder == c.ID && len(old.Addresses) > 0 { // this machine has the new one now
+		k.NoteAddress(rec.Serial, c.Call.From)
 	}
 	rec, _ = k.plane.State().Certificate(rec.Credential) // with what the state machine adds
 	return cert, rec, written.Index, nil

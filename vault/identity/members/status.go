@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -47,10 +49,14 @@ type Config struct {
 	SyslogTrouble func() string
 	// Alerts are those that this node has raised; nil: nobody watches.
 	Alerts func() []alert.Alert
+	// Authority returns the cluster's CA, for signatures within ctx.
+	Authority func(ctx context.Context) (*pki.Authority, error)
 }
 
 // Keeper keeps who belongs to the cluster: its nodes and its clients.
 type Keeper struct {
+	noting sync.Map // the fsm.RecordClientAddress that are under way
+
 	cfg   Config
 	plane *control.Plane
 	log   *slog.Logger

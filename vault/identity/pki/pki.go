@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -143,7 +144,7 @@ func NewClient(id ID, key crypto.PublicKey, serial [16]byte, life time.Duration,
 }
 
 func sign(t *x509.Certificate, id ID, key crypto.PublicKey, parent *x509.Certificate, by crypto.Signer) (*x509.Certificate, error) {
-	t.Subject = pkix.Name{CommonName: id.Name, OrganizationalUnit: []string{id.Role}}
+	t.Subject = pkix.Name{CommonName: cmp.Or(t.Subject.CommonName, id.Name), OrganizationalUnit: []string{id.Role}}
 	t.URIs = []*url.URL{id.URI()}
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.BasicConstraintsValid = true
@@ -191,6 +192,10 @@ func Fingerprint(c *x509.Certificate) [32]byte {
 // ParseRequest checks a PKCS#10 request: its signature, and that its key is P-256, P-384 or Ed25519. Names in it are ignored:
 // whoever signs decides the name.
 func ParseRequest(der []byte) (*x509.CertificateRequest, error) {
+	return parseRequest(der, checkSigningKey)
+}
+
+func parseRequest(der []byte, checkKey func(*x509.CertificateRequest) error) (*x509.CertificateRequest, error) {
 	if len(der) > maxRequest {
 		return nil, fmt.Errorf("%w: %d bytes; the limit is %d", ErrRequest, len(der), maxRequest)
 	}
@@ -201,13 +206,21 @@ func ParseRequest(der []byte) (*x509.CertificateRequest, error) {
 	if err := r.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("%w: its signature: %w", ErrRequest, err)
 	}
-	if k, ok := r.PublicKey.(*ecdsa.PublicKey); ok && k.Curve != elliptic.P256() && k.Curve != elliptic.P384() {
-		return nil, fmt.Errorf("%w: curve %s; use P-256", ErrRequest, k.Curve.Params().Name)
-	}
-	if r.PublicKeyAlgorithm != x509.ECDSA && r.PublicKeyAlgorithm != x509.Ed25519 {
-		return nil, fmt.Errorf("%w: a %s key; use P-256", ErrRequest, r.PublicKeyAlgorithm)
+	if err := checkKey(r); err != nil {
+		return nil, err
 	}
 	return r, nil
+}
+
+// checkSigningKey allows the keys that can sign warrants.
+func checkSigningKey(r *x509.CertificateRequest) error {
+	if k, ok := r.PublicKey.(*ecdsa.PublicKey); ok && k.Curve != elliptic.P256() && k.Curve != elliptic.P384() {
+		return fmt.Errorf("%w: curve %s; use P-256", ErrRequest, k.Curve.Params().Name)
+	}
+	if r.PublicKeyAlgorithm != x509.ECDSA && r.PublicKeyAlgorithm != x509.Ed25519 {
+		return fmt.Errorf("%w: a %s key; use P-256", ErrRequest, r.PublicKeyAlgorithm)
+	}
+	return nil
 }
 
 // RoleCustodian is the role in the name of a certificate that a custodian's program makes for itself: the roster has its key.

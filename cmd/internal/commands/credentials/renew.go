@@ -3,6 +3,7 @@ package credentials
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,7 +41,7 @@ then do the new files replace those in CONCLAVE_CERT and CONCLAVE_KEY (or --cert
 instead.
 
 If the cluster's CA has changed, its certificate (CONCLAVE_CACERT) is also replaced, even if your own certificate is not due for
-renewal.
+renewal. A KMIP client's certificate, which that CA has signed, is then renewed too.
 
 The old certificate stays valid until it expires, so programs that have loaded it keep working. --revoke-old revokes it immediately.
 A token that is bound to the old key does not work with the new one.
@@ -86,13 +87,17 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		return cli.BadArgument("there is no certificate to renew", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
 	if r.within != nil && time.Until(old.NotAfter) > r.within.AsDuration() {
-		if err := renewCA(e, cmd, cfg); err != nil {
+		ca, err := presentCA(cmd, cfg)
+		if err != nil {
 			return err
 		}
-		return e.Print(cli.Object{
-			{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
-			{Name: "not_after", Value: old.NotAfter.UTC()},
-		})
+		if !pki.Chained(old) || old.CheckSignatureFrom(ca) == nil { // else it would not verify against the file beside it
+			refreshCA(e, CertificatePEM(ca.Raw))
+			return e.Print(cli.Object{
+				{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
+				{Name: "not_after", Value: old.NotAfter.UTC()},
+			})
+		}
 	}
 	id, err := pki.ParseID(old)
 	if err != nil {
@@ -123,7 +128,8 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 			return err
 		}
 	}
-	reply, pair, err := renewInto(e, cmd, cfg, files, r.ttl)
+	req := &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: r.ttl, Chained: pki.Chained(old)} // no name: the caller's own
+	reply, pair, err := renewInto(cmd, cfg, files, req)
 	if err != nil {
 		return err
 	}
@@ -147,15 +153,17 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 	return e.Print(append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex()))
 }
 
-// renewCA asks for the present authority's certificate: after a theft clients must not wait for their own certificates' ends to forget the former one.
-func renewCA(e *cli.Env, cmd *cobra.Command, cfg client.Config) error {
-	return with(cfg, cfg.Certificate, func(c *client.Client) error {
+// presentCA asks for the present authority's certificate: after a theft clients must not wait for their own certificates' ends to
+// forget the former one.
+func presentCA(cmd *cobra.Command, cfg client.Config) (ca *x509.Certificate, err error) {
+	err = with(cfg, cfg.Certificate, func(c *client.Client) error {
 		reply, err := c.GetAuthority(cmd.Context(), &vaultpb.GetAuthorityRequest{})
 		if err == nil {
-			refreshCA(e, CertificatePEM(reply.GetCertificate()))
+			ca, err = x509.ParseCertificate(reply.GetCertificate())
 		}
 		return err
 	})
+	return ca, err
 }
 
 // refreshCA has this client know the present authority. If it cannot, the former one is good enough until its end.
@@ -169,12 +177,11 @@ func refreshCA(e *cli.Env, text []byte) {
 
 // renewInto makes a key and its certificate in new files, and tries them. What does not work is removed.
 func renewInto(
-	e *cli.Env, cmd *cobra.Command, cfg client.Config, files Files, ttl *durationpb.Duration,
+	cmd *cobra.Command, cfg client.Config, files Files, req *vaultpb.IssueCertificateRequest,
 ) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 	var reply *vaultpb.IssueCertificateReply
 	var pair tls.Certificate
 	err := with(cfg, cfg.Certificate, func(c *client.Client) (err error) {
-		req := &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: ttl} // of no role and name: the caller's own
 		reply, pair, err = SignInto(cmd, c, req, files)
 		return err
 	})

@@ -1,7 +1,6 @@
 package integrations
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
@@ -32,13 +30,10 @@ const (
 	kmipClientLife = 365 * 24 * time.Hour
 )
 
-// kmipActions are what a client may do in its folder.
-var kmipActions = []string{
-	fsm.OpFetch.Verb(), fsm.ActionCreateObject.Verb(), fsm.ActionUpdateObject.Verb(), fsm.ActionDestroyObject.Verb(), fsm.ActionRevoke.Verb(),
-}
-
 type onboarding struct {
 	out, product, folder, addresses string
+	csr                             string // file
+	noFetch                         bool
 	request                         *vaultpb.IssueCertificateRequest
 }
 
@@ -48,12 +43,20 @@ func kmipClient(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "client NAME --out DIR", Short: "Issue a KMIP client's certificate, grant its folder, and print its settings",
 		Long: `Issue a certificate for the user NAME, and allow that user to create, fetch, change, revoke and destroy KMIP objects in one
-folder. With --for, also print the product's settings and a systemd timer that renews the certificate.
+folder, and to encrypt and decrypt with them. With --for, also print the product's settings and a systemd timer that renews the certificate.
+
+An appliance cannot run that timer, so --for appliance issues a certificate for five years. So does --csr, for an appliance that has
+generated its own key.
 
 For a replica, run the command again with the same NAME, or with another NAME and the same --folder. See conclave help kmip.`,
 		Example: "  conclave kmip client orders-db --out /etc/mysql/kmip --for mysql",
 		Args:    cobra.ExactArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if cmd.Flags().Changed("csr") {
+				if err := o.readCSR(); err != nil {
+					return err
+				}
+			}
 			if cmd.Flags().Changed("for") && !slices.Contains(products, o.product) {
 				return cli.BadArgument(fmt.Sprintf("--for %.40q is not one of %s", o.product, strings.Join(products, ", ")), "conclave help kmip")
 			}
@@ -66,7 +69,9 @@ For a replica, run the command again with the same NAME, or with another NAME an
 	s.StringVar(&o.folder, "folder", "", "folder of the client's objects (if omitted: the one it has, or kmip/NAME)")
 	s.StringVar(&o.addresses, "kmip-addr", "",
 		"KMIP `addresses` for the settings, separated by commas (CONCLAVE_KMIP_ADDR, or the nodes' hosts with port "+kmipPort+", if omitted)")
-	s.Var(cli.Period{Into: &o.request.Ttl}, "ttl", "lifetime of the certificate (365d if omitted, at most 398d)")
+	s.Var(cli.Period{Into: &o.request.Ttl}, "ttl", "lifetime of the certificate (if omitted, 365d, or 1825d for an appliance; at most 3650d)")
+	s.StringVar(&o.csr, "csr", "", "`file` with an appliance's certificate request, of which only the public key is used")
+	s.BoolVar(&o.noFetch, "no-fetch", false, "let the client encrypt and decrypt with its objects, but not fetch them")
 	s.BoolVar(&o.request.Returning, "returning", false, "reissue to the same client, whose certificates have all expired or been revoked")
 	cli.Required(c, "out")
 	cli.Complete(c, "for", products...)
@@ -85,6 +90,17 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
+	cluster, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+	if err != nil {
+		return err
+	}
+	if err := o.fitTo(e, cluster); err != nil {
+		return err
+	}
+	actions, err := o.actions(cmd.Context(), e, c, name, cluster.GetFeatureLevel())
+	if err != nil {
+		return err
+	}
 	files, err := credentials.FilesFor(site.dir+"/", name)
 	if err != nil {
 		return err
@@ -93,17 +109,16 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 		return err
 	}
 	o.request.Name, o.request.RequestId = name, e.Flags.RequestID
-	o.request.Ttl = cmp.Or(o.request.GetTtl(), durationpb.New(kmipClientLife))
-	reply, _, err := credentials.SignInto(cmd, c, o.request, files)
+	made, err := o.issue(e, cmd, c, files)
 	if err != nil {
 		return err
 	}
-	site.files, site.life = files, time.Until(reply.GetRecord().GetNotAfter().AsTime())
-	grant := &vaultpb.Grant{Who: name, Actions: kmipActions, Path: site.folder}
+	site.files, site.life = files, time.Until(made.GetNotAfter().AsTime())
+	grant := &vaultpb.Grant{Who: name, Actions: actions, Path: site.folder}
 	_, err = c.ChangeGrants(cmd.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "KMIP client"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
 		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:", site.dir)
-		e.Say("  conclave grant %s %s %s", name, strings.Join(kmipActions, ","), site.folder)
+		e.Say("  conclave grant %s %s %s", name, strings.Join(actions, ","), site.folder)
 		return err
 	}
 	demandUniqueNames(cmd.Context(), e, c, o.product, site.folder)
@@ -112,7 +127,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 			return err
 		}
 	}
-	return o.print(e, site, reply.GetRecord())
+	return o.print(e, site, made)
 }
 
 // site checks everything that can be checked before a certificate exists.
@@ -129,7 +144,8 @@ func (o onboarding) site(e *cli.Env, name string) (kmipSite, error) {
 		return s, cli.BadArgument("--for writes the settings of a server on Linux, with this machine's paths", "the same command on that server")
 	}
 	const special = `"'\%$#;` + "`"
-	if s.dir = dir; o.product != "" && (strings.ContainsAny(dir+name, special) || strings.ContainsFunc(dir, unicode.IsControl)) {
+	if s.dir = dir; o.product != "" && o.product != appliance &&
+		(strings.ContainsAny(dir+name, special) || strings.ContainsFunc(dir, unicode.IsControl)) {
 		return s, cli.BadArgument(fmt.Sprintf("the path %q cannot be written in settings: it has one of %s", filepath.Join(dir, name), special),
 			"another --out")
 	}
@@ -166,10 +182,13 @@ func joinPEM(cmd *cobra.Command, files credentials.Files, path string) error {
 func (o onboarding) print(e *cli.Env, s kmipSite, made *vaultpb.Certificate) error {
 	answer := cli.Object{
 		{Name: "name", Value: s.name}, {Name: "folder", Value: s.folder}, {Name: "addresses", Value: strings.Join(s.kmip, ",")},
-		{Name: "key", Value: s.files.Key}, {Name: "certificate", Value: s.files.Certificate}, {Name: "ca", Value: s.files.CA},
-		{Name: "serial", Value: made.GetSerial()}, {Name: "not_after", Value: made.GetNotAfter().AsTime()},
 	}
-	if o.product == "" {
+	if o.csr == "" {
+		answer = answer.With("key", s.files.Key)
+	}
+	answer = answer.With("certificate", s.files.Certificate).With("ca", s.files.CA).
+		With("serial", made.GetSerial()).With("not_after", made.GetNotAfter().AsTime())
+	if o.product == "" || o.product == appliance {
 		return e.Print(answer)
 	}
 	p := kmipProducts[o.product]

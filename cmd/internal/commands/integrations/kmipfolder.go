@@ -38,9 +38,34 @@ func clientFolder(ctx context.Context, c *client.Client, name, asked string) (st
 	return folder, nil
 }
 
+// actions returns what to grant to a client in its folder. A client that was set up not to fetch stays so when it gets another certificate.
+func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, name string, level uint32) (verbs []string, err error) {
+	holds := map[fsm.Action]bool{}
+	for _, action := range []fsm.Action{fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt} {
+		grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Who: name}, action)
+		if err != nil {
+			return nil, err
+		}
+		holds[action] = slices.ContainsFunc(grants, func(g *vaultpb.Grant) bool { return fsm.Scope(g.GetPath()).Contains(fsm.Scope(o.folder)) })
+	}
+	if o.noFetch && holds[fsm.OpFetch] {
+		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: conclave grants list --who %[1]s", name)
+	}
+	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
+	for _, action := range []fsm.Action{
+		fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt,
+		fsm.ActionCreateObject, fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRevoke,
+	} {
+		if action.Deed().Level() <= level && (action != fsm.OpFetch || !noFetch) {
+			verbs = append(verbs, action.Verb())
+		}
+	}
+	return verbs, nil
+}
+
 // warnOfNesting names other clients whose folders contain this one or lie within it, because a grant covers everything below its path.
 func warnOfNesting(ctx context.Context, e *cli.Env, c *client.Client, name, folder string) error {
-	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch)
+	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch, fsm.OpObjectDecrypt)
 	for _, g := range grants {
 		switch {
 		case g.GetWho() == name || g.GetPath() == folder:
@@ -53,8 +78,8 @@ func warnOfNesting(ctx context.Context, e *cli.Env, c *client.Client, name, fold
 	return err
 }
 
-// folderGrants lists the grants of a query that allow an action on a path.
-func folderGrants(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsRequest, action fsm.Action) ([]*vaultpb.Grant, error) {
+// folderGrants lists the grants of a query that allow one of some actions on a path.
+func folderGrants(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsRequest, actions ...fsm.Action) ([]*vaultpb.Grant, error) {
 	var found []*vaultpb.Grant
 	for page, err := range client.Pages(ctx, c.ListGrants, q, func(q *vaultpb.ListGrantsRequest, t string) { q.PageToken = t }) {
 		if err != nil {
@@ -62,7 +87,8 @@ func folderGrants(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsRe
 		}
 		for _, g := range page.GetItems() {
 			rule := fsm.Rule{Actions: g.GetActions(), Scope: fsm.Scope(g.GetPath())}
-			if _, byClass := rule.Scope.Class(); !g.GetDeny() && !byClass && rule.Scope != fsm.Everything && rule.Names(action.Deed()) {
+			named := slices.ContainsFunc(actions, func(a fsm.Action) bool { return rule.Names(a.Deed()) })
+			if _, byClass := rule.Scope.Class(); !g.GetDeny() && !byClass && rule.Scope != fsm.Everything && named {
 				found = append(found, g)
 			}
 		}

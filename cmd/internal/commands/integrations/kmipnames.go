@@ -53,7 +53,7 @@ func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, produc
 
 // warnOfUnreadFolder catches a mistyped folder. It is no refusal, because the client may be added later.
 func warnOfUnreadFolder(ctx context.Context, e *cli.Env, c *client.Client, folder string) {
-	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch)
+	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt)
 	if err == nil && len(grants) == 0 {
 		e.Say("warning: no grant that you can see lets a client fetch from %s; check the folder's name, or add a client: "+
 			"conclave kmip client NAME --folder %[1]s", folder)

@@ -45,6 +45,7 @@ type kmipProduct struct {
 }
 
 var kmipProducts = map[string]kmipProduct{
+	appliance: {}, // its settings are typed into a form, and it has no timer
 	"mysql": {where: "component_keyring_kmip.cnf of Percona Server for MySQL", settings: func(s kmipSite) string {
 		host, port := s.first()
 		return fmt.Sprintf(`{
