@@ -27,6 +27,7 @@ var Contents = []Section{
 		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",
 		"jwt", "sign-release", "cosign", "sign-deb", "sign-code", "wallet-clients",
 		"kmip",
+		"mariadb",
 		"aws-kms", "aws-xks", "tang",
 	}},
 	{"Guides: access and approvals", "guides", []string{

@@ -38,7 +38,7 @@ func New(cfg pipeline.Config, health *Health) *Server {
 		pipeline.Route{Prefix: rest.Prefix, Handler: rest.New(p.Client()), Refuse: rest.Refuse},
 		pipeline.Route{
 			Prefix: transit.Prefix, Handler: transit.New(p.Client(), ready), Refuse: transit.Refuse,
-			Authorization: transit.Authorization, Probe: transit.Probe,
+			Authorization: transit.Authorization, Probe: transit.Probe, Fragile: transit.Fragile,
 		},
 		pipeline.Route{Prefix: ethereum.Prefix, Handler: ethereum.New(p.Client()), Refuse: ethereum.Refuse},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},

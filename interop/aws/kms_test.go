@@ -69,6 +69,20 @@ func TestTheAWSCLIAndBoto3(t *testing.T) {
 	list := "aws kms list-aliases --endpoint-url " + e.url
 	says(t, e.Run(t, list), "alias/shop/orders")
 	says(t, e.Refuses(t, "AWS_SHARED_CREDENTIALS_FILE=first.credentials "+list), "UnrecognizedClientException")
+
+	mac := func() string {
+		return e.Run(t, `/usr/bin/python3 -c 'import boto3; print(boto3.client("kms", endpoint_url="`+e.url+`").generate_mac(
+			KeyId="alias/shop/mac", Message=b"ada", MacAlgorithm="HMAC_SHA_256")["Mac"].hex())'`)
+	}
+	stored := mac()
+	if e.Run(t, "conclave key rotate shop/mac"); mac() == stored {
+		t.Error("a rotation does not change the MAC")
+	}
+	e.play(t, page.Script())
+	says(t, mac(), stored)
+	if k := e.Run(t, "conclave key get shop/mac; conclave key get shop/index"); strings.Contains(k, "next_rotation") {
+		t.Errorf("a key of the class stable will be rotated:\n%s", k)
+	}
 }
 
 func TestTheGoSDK(t *testing.T) {

@@ -64,6 +64,7 @@ type Cluster struct {
 	*Shell
 	Nodes  []Node
 	CACert string // the file by which clients verify nodes
+	Stop   func() // ends all nodes, and waits
 }
 
 // Node is one of a cluster's nodes.
@@ -83,6 +84,7 @@ func Start(t testing.TB, args ...string) *Cluster {
 	}
 	c := &Cluster{Shell: NewShell(t), CACert: filepath.Join(dir, "dev-secrets", "ca.crt")}
 	dev := c.Background(t, "exec "+program+" dev --dir "+dir+" "+strings.Join(args, " "))
+	c.Stop = dev.Stop
 	Eventually(t, "the cluster", func() error {
 		if !strings.Contains(dev.Output(), "conclave dev: ready") {
 			return fmt.Errorf("it says: %s", dev.Output())

@@ -24,6 +24,9 @@ ceph_libraries+=' libfuse2:/usr/lib/*/libfuse.so.2 libleveldb1d:/usr/lib/*/lible
 ceph_libraries+=' libboost-filesystem1.74.0:/usr/lib/*/libboost_filesystem.so.1.74.0'
 glewlwyd_libraries='libconfig9:/usr/lib/*/libconfig.so.9 libhoel1.4:/usr/lib/*/libhoel.so.1.4 libiddawc1.1:/usr/lib/*/libiddawc.so.1.1'
 glewlwyd_libraries+=' libcbor0.8:/usr/lib/*/libcbor.so.0.8 liboath0:/usr/lib/*/liboath.so.0 libldap-2.5-0:/usr/lib/*/libldap-2.5.so.0'
+mariadb_libraries='libaio1:/usr/lib/*/libaio.so.1 liburing2:/usr/lib/*/liburing.so.2 libnuma1:/usr/lib/*/libnuma.so.1'
+mariadb_libraries+=' libcurl4:/usr/lib/*/libcurl.so.4 libedit2:/usr/lib/*/libedit.so.2 libncurses6:/usr/lib/*/libncurses.so.6'
+mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
@@ -117,3 +120,7 @@ part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and 
 part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" slice=28 \
   package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
+part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader and a restore" slice=24 \
+  package=interop/mariadb pages="mariadb" install="jq $mariadb_libraries" \
+  unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin" \
+  covers="$transit transport/pipeline/http vault/objects fsm/object cmd/internal/commands/integrations/mariadb"

@@ -22,6 +22,9 @@ type Route struct {
 	Authorization func(*http.Request) []string
 	// Probe recognises health checks. They take no slot, so that no flood makes a load balancer give the node up. It may be nil.
 	Probe func(*http.Request) bool
+	// Fragile recognises requests whose client survives a lost connection, but not a status that asks it to try again. They get no
+	// answer instead of 429 or 5xx. It may be nil.
+	Fragile func(*http.Request) bool
 	// Linkable lets pages of other origins link here.
 	Linkable bool
 	// Public lets pages of other origins fetch from here. Paths reach the handler as they were sent, since OCSP puts base64 in them.
@@ -104,11 +107,11 @@ func (s *Pipeline) serveHTTP(route Route, w http.ResponseWriter, r *http.Request
 			return err
 		}
 		r := r.WithContext(ctx)
-		route.Handler.ServeHTTP(releasing{w, r, s.memory}, r)
+		route.Handler.ServeHTTP(releasing{w, r, s.memory, route.Fragile}, r)
 		return nil
 	})
 	if err != nil {
-		route.Refuse(releasing{w, r, s.memory}, err)
+		route.Refuse(releasing{w, r, s.memory, route.Fragile}, err)
 	}
 }
 
@@ -117,11 +120,15 @@ type releasing struct {
 	http.ResponseWriter
 	request *http.Request
 	memory  *memory
+	fragile func(*http.Request) bool // see Route
 }
 
 // WriteHeader implements http.ResponseWriter. A node that cannot serve ends the connection with its answer. Behind a load balancer, the
 // client's retry would otherwise reuse the connection and reach the same node. Amazon's protocols report an outage as 500.
 func (w releasing) WriteHeader(status int) {
+	if (status == http.StatusTooManyRequests || status >= http.StatusInternalServerError) && w.fragile != nil && w.fragile(w.request) {
+		panic(http.ErrAbortHandler) // net/http closes the connection
+	}
 	if status == http.StatusServiceUnavailable || status == http.StatusInternalServerError {
 		w.Header().Set("Connection", "close")
 	}

@@ -168,7 +168,8 @@ func (r mounts) read(ctx context.Context) (any, error) {
 	if tune {
 		tuning := described["config"].(object)
 		tuning["description"] = m.GetDescription()
-		return twice(tuning), nil
+		err := kv(r).addOptions(ctx, m.GetFolder(), tuning)
+		return twice(tuning), err
 	}
 	return described, nil
 }

@@ -30,6 +30,7 @@ type door struct {
 	access  vaultpb.AccessClient
 	logins  vaultpb.LoginsClient
 	issuers vaultpb.IssuersClient
+	objects vaultpb.ObjectsClient
 	ready   func(context.Context) error
 	system  []route // by way of the door, because capabilities reads the table that it stands in
 	rsaKeys rsaMaker
@@ -41,6 +42,7 @@ func New(conn grpc.ClientConnInterface, ready func(context.Context) error) http.
 	return &door{
 		keys: vaultpb.NewKeysClient(conn), crypto: vaultpb.NewCryptoClient(conn), cluster: vaultpb.NewClusterClient(conn), access: vaultpb.NewAccessClient(conn),
 		logins: vaultpb.NewLoginsClient(conn), issuers: vaultpb.NewIssuersClient(conn), ready: ready, system: system, rsaKeys: make(rsaMaker, 1),
+		objects: vaultpb.NewObjectsClient(conn),
 	}
 }
 
@@ -206,6 +208,17 @@ func (r *request) find(path string) (place, []route) {
 	return place{}, nil
 }
 
+// locate is find for all engines.
+func (r *request) locate(path string) (at place, routes []route) {
+	if at, routes = r.find(path); routes == nil {
+		at, routes = authority{r}.find(path)
+	}
+	if routes == nil {
+		return kv{r}.find(path)
+	}
+	return at, routes
+}
+
 // folderOf: a mount is a folder of keys, in that of its namespace. A last part "transit" names the engine, and no folder.
 func folderOf(namespace string, mount []string) string {
 	if mount[len(mount)-1] == "transit" {
@@ -263,9 +276,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		q.namespace = ""
 	}
 	var routes []route
-	if q.place, routes = q.find(q.path); routes == nil {
-		q.place, routes = authority{q}.find(q.path)
-	}
+	q.place, routes = q.locate(q.path)
 	method := methodOf(r)
 	i := slices.IndexFunc(routes, func(r route) bool { return r.method == method })
 	switch {
@@ -294,7 +305,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer any
 	var err error
 	if q.params, err = readParams(r, q.scratch); err == nil {
-		answer, err = q.answer(ctx, routes[i])
+		answer, err = q.patiently(ctx, routes[i])
 	}
 	switch {
 	case kind.Of(err) == kind.NotFound && method != put, kind.Metadata(err)[metaNoRoute] != "":

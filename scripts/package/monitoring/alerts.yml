@@ -397,6 +397,13 @@ groups:
           summary: "aws-credentials-ending: without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it."
           description: "Run conclave aws credential list."
 
+      - alert: ConclaveAwsMacKeysRotating
+        expr: max by (job) (conclave_alert{name="aws-mac-keys-rotating"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "aws-mac-keys-rotating: GenerateMac will give other answers, so a program that searches by MAC will miss its older records."
+          description: "Run conclave help aws-kms."
+
       - alert: ConclaveHostCertificateEnding
         expr: conclave_alert{name="host-certificate-ending"} == 1
         labels: {severity: warning}

@@ -354,6 +354,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-clients-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-duplicate-names"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-mac-keys-rotating"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-short"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="lease-too-short"}', values: 1+0x5}
@@ -379,6 +380,7 @@ tests:
           - {labels: '{alertname="ConclaveKmipClientsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveKmipDuplicateNames"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveAwsMacKeysRotating"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
           - {labels: '{alertname="ConclaveNetworkTimersShort"}', value: 1}
           - {labels: '{alertname="ConclaveLeaseTooShort"}', value: 1}

@@ -208,6 +208,9 @@ var Rules = []Rule{
 			return count(f.State.Schedule().CountEndingAWSCredentials(f.Now, awsCredentialsWithin),
 				"AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired")
 		}},
+	{Name: "aws-mac-keys-rotating", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "GenerateMac will give other answers, so a program that searches by MAC will miss its older records",
+		Next: "conclave help aws-kms", what: macKeysRotating},
 	{Name: "host-certificate-ending", Severity: Warning,
 		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
 		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},

@@ -19,6 +19,7 @@ func kmipCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "kmip", Short: "Serve keys to databases, storage and hypervisors over KMIP"}
 	c.AddCommand(kmipClient(e), kmipList(e), kmipCreate(e), kmipRestore(e))
 	c.AddCommand(kmipImport(e), kmipRename(e), kmipHide(e), kmipFolder(e))
+	c.AddCommand(kmipRotate(e))
 	return c
 }
 

@@ -39,7 +39,8 @@ type onboarding struct {
 
 func kmipClient(e *cli.Env) *cobra.Command {
 	o := onboarding{request: &vaultpb.IssueCertificateRequest{Role: string(fsm.RoleUser)}}
-	products := slices.Sorted(maps.Keys(kmipProducts))
+	products := slices.AppendSeq([]string{mariaDB}, maps.Keys(kmipProducts))
+	slices.Sort(products)
 	c := &cobra.Command{
 		Use: "client NAME --out DIR", Short: "Issue a KMIP client's certificate, grant its folder, and print its settings",
 		Long: `Issue a certificate for the user NAME, and allow that user to create, fetch, change, revoke and destroy KMIP objects in one
@@ -48,7 +49,9 @@ folder, and to encrypt and decrypt with them. With --for, also print the product
 An appliance cannot run that timer, so --for appliance issues a certificate for five years. So does --csr, for an appliance that has
 generated its own key.
 
-For a replica, run the command again with the same NAME, or with another NAME and the same --folder. See conclave help kmip.`,
+For a replica, run the command again with the same NAME, or with another NAME and the same --folder. See conclave help kmip.
+
+With --for mariadb, create a key and a token instead, and write the settings to DIR/NAME.cnf. See conclave help mariadb.`,
 		Example: "  conclave kmip client orders-db --out /etc/mysql/kmip --for mysql",
 		Args:    cobra.ExactArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -59,6 +62,9 @@ For a replica, run the command again with the same NAME, or with another NAME an
 			}
 			if cmd.Flags().Changed("for") && !slices.Contains(products, o.product) {
 				return cli.BadArgument(fmt.Sprintf("--for %.40q is not one of %s", o.product, strings.Join(products, ", ")), "conclave help kmip")
+			}
+			if o.product == mariaDB {
+				return o.runForMariaDB(e, cmd, c, args[0])
 			}
 			return o.run(e, cmd, c, args[0])
 		}),

@@ -42,7 +42,7 @@ Duplicates that exist already stay: see conclave kmip list --duplicates.`,
 // demandUniqueNames protects the folder of a product that cannot use a name with two objects. It only warns if it fails, because
 // onboarding must go on working below the feature level of this setting.
 func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, product, folder string) {
-	if product != "pg-tde" && product != "ceph" {
+	if product != "pg-tde" && product != "ceph" && product != mariaDB {
 		return
 	}
 	if _, err := c.SetObjectFolder(ctx, &vaultpb.SetObjectFolderRequest{Folder: folder, UniqueNames: true}); err != nil {
