@@ -33,7 +33,7 @@ var readable = []string{
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",
 	"AnalyseIncident", "AnalyseDismissal", "GetMount", "ListMounts",
 	"GetWallet", "ListWallets", "GetWalletAddress", "CheckTransaction", "WalletHistory", "GetAddressLists",
-	"GetObject", "LocateObjects", "ListPasskeys",
+	"GetObject", "LocateObjects", "ListPasskeys", "GetObjectFolder",
 }
 
 // own are those by which everybody renews or ends his own credentials, and executes his own requests.

@@ -77,6 +77,8 @@ var goodTexts = map[string]string{
 	"hours":             "mon-fri",
 	"outcomes":          "done refused",
 
+	"ImportObjectRequest.key": "f/1 f/ed",
+
 	"Wallets.name":              "f/hot f/hot f/ed",
 	"CreateWalletRequest.chain": "ethereum ethereum bitcoin",
 	"CreateWalletRequest.name":  "f/hot f/warm f/cold",
@@ -152,7 +154,8 @@ func blank(of protoreflect.MessageDescriptor) protoreflect.Message {
 // needed are the fields without which a call ends at once.
 var needed = strings.Fields(`request_id name reason template algorithm role who path action node custodian data plaintext ciphertext id ceremony recipient peer file form csr
 	class rule operation authority roster limit lease usage_log min_destroy_wait revision time code previous identity match
-	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain SetPasskeyAddressRequest.address`)
+	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain SetPasskeyAddressRequest.address
+	ImportObjectRequest.key`)
 
 // message has the needed fields, and a share of the others.
 func (in *inventor) message(of protoreflect.MessageDescriptor, share float64) protoreflect.Message {

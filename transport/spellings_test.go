@@ -23,7 +23,7 @@ import (
 var namelessRestrictions = strings.Fields(`cluster.seal cluster.epoch node.drain node.remove node.lapse-use token.revoke authority.trust
 	authority.distrust grant.review approval.require ceremony.sign-appointment class.update key.set-class key.budget key.suspend
 	key.deactivate key.compromise key.revoke key.destroy key.set-template key.delete-template key.revoke-issued key.withdraw key.due
-	key.set-rules key.set-rescue key.set-address-list key.kmip-destroy passkey.address`)
+	key.set-rules key.set-rescue key.set-address-list key.kmip-destroy passkey.address key.set-networks`)
 
 // subject is a person who can sign with a key, and one spelling of their name.
 type subject struct {
@@ -96,7 +96,7 @@ func namingRestrictions() []restriction {
 func TestEveryRestrictingActionIsTriedWithSpellings(t *testing.T) {
 	for d := range fsm.Deeds() {
 		tried := slices.ContainsFunc(namingRestrictions(), func(r restriction) bool { return r.action == d.Action })
-		tried = tried || d.Action == "factor.reset" // in TestAFactorResetFindsThePersonInEverySpelling
+		tried = tried || d.Action == "factor.reset"   // in TestAFactorResetFindsThePersonInEverySpelling
 		tried = tried || d.Action == "passkey.revoke" // it refuses a spelling that finds no passkey
 		if d.Has(fsm.Restricts) && !tried && !slices.Contains(namelessRestrictions, string(d.Action)) {
 			t.Errorf("%s restricts: add it to namingRestrictions or to namelessRestrictions", d.Action)

@@ -37,7 +37,7 @@ func (o *Store) Encrypt(ctx context.Context, c policy.Principal, ref string, m M
 		m.IV = generated
 	}
 	if err := cmp.Or(m.checkMode(), m.checkIV()); err != nil {
-		return Ciphered{}, err
+		return Ciphered{}, o.ifPermitted(ctx, c, fsm.OpObjectEncrypt, ref, err)
 	}
 	out, err := o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectEncrypt, Bytes: uint64(len(m.Data))}, ref, m.encrypt)
 	out.IV = generated
@@ -49,10 +49,19 @@ func (o *Store) Encrypt(ctx context.Context, c policy.Principal, ref string, m M
 func (o *Store) Decrypt(ctx context.Context, c policy.Principal, ref string, m Message) (Ciphered, error) {
 	policy.Note(ctx, fsm.OpObjectDecrypt)
 	if err := m.checkMode(); err != nil {
-		return Ciphered{}, err
+		return Ciphered{}, o.ifPermitted(ctx, c, fsm.OpObjectDecrypt, ref, err)
 	}
 	input := &guard.Input{Data: slices.Concat(m.IV, m.Data)}
 	return o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectDecrypt, Bytes: uint64(len(m.Data)), Input: input}, ref, m.decrypt)
+}
+
+// ifPermitted returns what is wrong with a request only to a caller who may make it. Any other caller is refused.
+func (o *Store) ifPermitted(ctx context.Context, c policy.Principal, a fsm.Action, ref string, wrong error) error {
+	k, err := o.find(ctx, c, ref)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(o.cfg.Control.Authorize(ctx, c, a, o.cfg.Control.State().OfKey(k.Name)), wrong)
 }
 
 // cipher runs a function of an object's secret as one use of its key.

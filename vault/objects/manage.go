@@ -3,11 +3,13 @@ package objects
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -30,6 +32,9 @@ func (o *Store) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 	}
 	folder := in.Key.Folder()
 	if folder == "" {
+		if err := policy.Authorize(s, c, fsm.ActionImportObject, fsm.Resource{Name: in.Key}); err != nil {
+			return fsm.Key{}, 0, err
+		}
 		return fsm.Key{}, 0, fmt.Errorf("%w: the key of an imported object is FOLDER/IDENTIFIER, not %.80q", control.ErrInvalid, in.Key)
 	}
 	identifier := string(in.Key[len(folder)+1:])
@@ -83,6 +88,9 @@ func (in Imported) dated(now fsm.Time) (NewObject, error) {
 // Rename gives the object of a ref one name in place of all that it has.
 func (o *Store) Rename(ctx context.Context, c policy.Principal, id fsm.RequestID, ref, to, reason string) (fsm.Key, uint64, error) {
 	k, _, err := o.Get(ctx, c, ref)
+	if errors.Is(err, guard.ErrNotFound) {
+		err = o.ifPermitted(ctx, c, fsm.ActionOf(fsm.RenameObject{}), ref, err)
+	}
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
