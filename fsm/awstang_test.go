@@ -136,7 +136,9 @@ func withTangMachine(t *testing.T, networks ...string) *stage {
 func TestTangNetworksChangeAndARestoreKeepsThemRemoved(t *testing.T) {
 	const a, b, c = "10.1.0.0/16", "10.2.0.0/16", "10.3.0.0/16"
 	s := withTangMachine(t, a, b)
-	set := func(networks ...string) fsm.SetTangNetworks { return fsm.SetTangNetworks{Name: "tang/db1", Networks: networks} }
+	set := func(networks ...string) fsm.SetTangNetworks {
+		return fsm.SetTangNetworks{Name: "tang/db1", Networks: networks}
+	}
 	s.turnsDown(set(a), fsm.CodeUnsupported, "feature level 3")
 	s.raiseTo(3)
 	s.turnsDown(set(), fsm.CodeInvalid, "1 to 16")

@@ -85,3 +85,9 @@ func (s *State) ImportedObjects(folder Scope, identifier string) (found []*Key) 
 	})
 	return found
 }
+
+// FitsDates reports whether an imported object can be in the state at a time, with these dates. A zero date is absent.
+func (s KeyState) FitsDates(activate, deactivate, now Time) bool {
+	reached := func(t Time) bool { return !t.IsZero() && !t.After(now) }
+	return (s != StatePreActive || !reached(activate)) && (s != StateActive || !activate.After(now) && !reached(deactivate))
+}

@@ -280,7 +280,7 @@ func (c SetPasskeyAddress) apply(x *execution) error {
 		return err
 	}
 	if was == c.Address {
-		return refuse(CodeExists, "the address for passkeys is already %s", was)
+		return refuse(CodeConflict, "the address for passkeys is already %s", was)
 	}
 	if err := x.demandIf(true, approveGrant); err != nil { // approvers are sent there, and log in
 		return err

@@ -24,6 +24,23 @@ func (ws Wallets) Difference(r *ChangeRequest) []string {
 	}
 }
 
+// Outdates reports whether a wallet's rules have changed so that an open request for the command can no longer be executed. Only the
+// attempt closes it, and until then people should not spend approvals on it.
+func (ws Wallets) Outdates(r *ChangeRequest, c Command) bool {
+	w := ws.Of(KeyOf(c))
+	if w == nil {
+		return false
+	}
+	switch c.(type) {
+	case SetWalletRules, SetRescue:
+		return w.Revision > r.Index
+	case SignTransfer, SignRescue:
+		ofClass := ws.state.Approvals().For(DeedOf(c), ws.state.Classes().Record(ws.state.KeyRecord(w.Key).Class))
+		return len(ofClass) == 0 && !reflect.DeepEqual(r.Needs, []Approval{ws.approval(w.Rules.Approvers)})
+	}
+	return false
+}
+
 // Difference has a line for each value that differs from earlier rules, with both values. It reads the structs themselves, so no field
 // can be left out. The order of a list has no meaning, and is ignored.
 func (r *WalletRules) Difference(was *WalletRules, f Family) []string {

@@ -119,6 +119,27 @@ func TestARequestHasItsDifferenceWhileTheRulesStand(t *testing.T) {
 	}
 }
 
+func TestOtherRulesOutdateARequest(t *testing.T) {
+	x := newExchange(t, withLimit(func(l *fsm.Limit) { l.ApprovalAfter = "0" }))
+	transfer, rules := x.expect(ether(0, "1", shop), fsm.CodeNeedsApproval, "").Request, x.asks(setRules(hotRules()))
+	outdated := func(id string, want bool) {
+		t.Helper()
+		r := x.m.State().Approvals().Request(id)
+		if c, _ := fsm.DecodeCommand(r.Command); x.m.State().Wallets().Outdates(r, c) != want {
+			t.Errorf("%T is outdated: %t", c, !want)
+		}
+	}
+	outdated(rules, false)
+	tighter := withLimit(func(l *fsm.Limit) { l.ApprovalAfter, l.PerPeriod = "0", "5" })
+	x.must(setRules(tighter))
+	outdated(rules, true)
+	outdated(transfer, false)
+	tighter.Approvers.Count = 3
+	x.must(setRules(tighter))
+	outdated(transfer, true)
+	x.expect(ether(0, "1", shop), fsm.CodeConflict, "has changed")
+}
+
 func TestShortDestinationsNeedLevel3(t *testing.T) {
 	const anchor = "bc1pfeessrawgf"
 	rescue := changed(hotRules(), func(r *fsm.WalletRules) { r.Rescue = anchor })

@@ -77,7 +77,8 @@ var goodTexts = map[string]string{
 	"hours":             "mon-fri",
 	"outcomes":          "done refused",
 
-	"ImportObjectRequest.key": "f/1 f/ed",
+	"ImportObjectRequest.key":   "f/1 f/ed",
+	"ImportObjectRequest.state": "active compromised",
 
 	"Wallets.name":              "f/hot f/hot f/ed",
 	"CreateWalletRequest.chain": "ethereum ethereum bitcoin",
@@ -155,7 +156,7 @@ func blank(of protoreflect.MessageDescriptor) protoreflect.Message {
 var needed = strings.Fields(`request_id name reason template algorithm role who path action node custodian data plaintext ciphertext id ceremony recipient peer file form csr
 	class rule operation authority roster limit lease usage_log min_destroy_wait revision time code previous identity match
 	certificates secret_sha256 mount folder token rules period transaction CreateWalletRequest.chain SetPasskeyAddressRequest.address
-	ImportObjectRequest.key`)
+	ImportObjectRequest.key ImportObjectRequest.state ImportObjectRequest.secret ImportObjectRequest.content ObjectContent.type`)
 
 // message has the needed fields, and a share of the others.
 func (in *inventor) message(of protoreflect.MessageDescriptor, share float64) protoreflect.Message {

@@ -85,7 +85,7 @@ func (o *office) find(pattern, text string) string {
 
 // enrol adds a passkey, which a custodian approves with a command in which ID stands for the request.
 func (o *office) enrol(device, approve string) *browser.Browser {
-	b := o.arrive(o.origin+"/console/you")
+	b := o.arrive(o.origin + "/console/you")
 	b.Click("Your passkeys for approvals")
 	b.Fill("Name of the passkey", device)
 	b.Click("Create a passkey")

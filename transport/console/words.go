@@ -34,7 +34,7 @@ var words = template.FuncMap{
 	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
 
 	"plain": plain.Text, "action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
-	"pieces": approval.Pieces, "checksummed": approval.Checksummed,
+	"approvedBy": approval.ApprovedBy, "pieces": approval.Pieces, "checksummed": approval.Checksummed,
 	"onChain": approval.OnChain, "heading": func(part string) string { return headings[part] },
 
 	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,

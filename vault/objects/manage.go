@@ -72,8 +72,7 @@ func (in Imported) dated(now fsm.Time) (NewObject, error) {
 		}
 	case in.State != fsm.StateActive && in.State != fsm.StatePreActive:
 		return n, fmt.Errorf("%w: the state of an imported object is pre-active, active, deactivated or compromised", control.ErrInvalid)
-	case in.State == fsm.StatePreActive && reached(n.ActivateAt),
-		in.State == fsm.StateActive && (n.ActivateAt.After(now) || reached(n.DeactivateAt)):
+	case !in.State.FitsDates(n.ActivateAt, n.DeactivateAt, now):
 		return n, fmt.Errorf("%w: the object's activation and deactivation dates contradict the state %s", control.ErrInvalid, in.State)
 	}
 	if in.State == fsm.StateActive || in.State == fsm.StateDeactivated { // it was activated at some time

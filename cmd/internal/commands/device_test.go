@@ -54,6 +54,8 @@ func TestEveryOutputMayBeADevice(t *testing.T) {
 		switch c.CommandPath() {
 		case "conclave ceremony appoint", "conclave custodian answer": // their own package tries them
 			return
+		case "conclave ceremony recover": // its --out is the answer of custodian answer
+			return
 		case "conclave wallet recover": // it needs a backup and custodians, and writes by wholefile.Create as an answer does
 			return
 		case "conclave ceremony invite", "conclave ceremony minutes", "conclave custodian accept": // a folder, or a name for two files

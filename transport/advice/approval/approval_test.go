@@ -118,6 +118,11 @@ func TestHeadlines(t *testing.T) {
 	}
 }
 
+func TestABatchLeadsWithItsLargestPayment(t *testing.T) {
+	small := fsm.Payment{Token: usdc, To: other, Amount: "100000000"}
+	has(t, lines(read(t, paying(fsm.KindBatch, small, small, small, small, million)).Lead[:1]), "1,000,000 USDC to "+shop)
+}
+
 func TestEveryPaymentOfABatchIsShown(t *testing.T) {
 	const batch = 200
 	c := paying(fsm.KindTransfer)
@@ -129,7 +134,7 @@ func TestEveryPaymentOfABatchIsShown(t *testing.T) {
 	text := lines(b.Terms)
 	has(t, b.Headline+text, "Pay 200,000 USDC on Ethereum to 200 addresses", "detail: something new", "withdrawal id: 10s",
 		"USDC contract: "+usdc)
-	if n := strings.Count(text, "pays: 1,000 USDC to 0x"); n != batch || len(b.Lead) > 0 {
+	if n := strings.Count(text, "pays: 1,000 USDC to 0x"); n != batch-len(b.Lead) || len(b.Lead) != 3 {
 		t.Errorf("%d payments, and %d in the lead", n, len(b.Lead))
 	}
 }

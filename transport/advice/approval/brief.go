@@ -29,7 +29,7 @@ const (
 // Unreadable is the headline of a request that Read refuses.
 const Unreadable = "A request that this program cannot read"
 
-// maxLead is how many payments follow the headline. Those of a larger batch are among the terms.
+// maxLead is how many payments follow the headline. Of a larger batch they are the largest, and the others are among the terms.
 const maxLead = 3
 
 // Fact is one line of a brief. Its value may contain users' text.
@@ -91,6 +91,18 @@ func Read(r *vaultpb.ChangeRequest, now time.Time) (Brief, error) {
 // Requester is the name under which the request was opened, from the signed bytes.
 func (b Brief) Requester() string { return string(fsm.WhoOf(fsm.Actor(b.Signed.Requester))) }
 
+// ApprovedBy names those who have signed a request, also after it has ended.
+func ApprovedBy(r *vaultpb.ChangeRequest) (all []string) {
+	for _, c := range r.GetConsents() {
+		name := string(fsm.WhoOf(fsm.Actor(c.GetBy())))
+		if c.GetPasskey() != nil {
+			name += " (with a passkey)"
+		}
+		all = append(all, name)
+	}
+	return all
+}
+
 // Says is the requester's reason in quotation marks, or that there is none.
 func (b Brief) Says() string {
 	if b.Reason == "" {
@@ -140,7 +152,7 @@ func (b *Brief) arrange(terms []Fact) {
 	b.Wallet = string(transfer.Name)
 	leads := len(slices.DeleteFunc(slices.Clone(terms), func(f Fact) bool { return !slices.Contains(leading, f.Name) })) <= maxLead
 	var tokens []Fact
-	for _, f := range terms {
+	for _, f := range largestFirst(terms, transfer.Transfer.Payments) {
 		switch {
 		case f.Name == "action" && f.Value == string(fsm.ActionOf(b.Command)), pays && f == Fact{Name: "kind", Value: string(fsm.KindTransfer)}:
 			continue
@@ -154,6 +166,10 @@ func (b *Brief) arrange(terms []Fact) {
 			}
 			if strings.Contains(f.Value, " ") { // a bare address may begin with digits
 				f.Value = plain.Amount(f.Value)
+			}
+			if !leads && f.Name == "pays" && len(b.Lead) < maxLead {
+				b.Lead = append(b.Lead, Fact{Name: "pays (largest)", Value: f.Value})
+				continue
 			}
 			if leads {
 				b.Lead = append(b.Lead, f)

@@ -44,16 +44,38 @@ func notes(r *vaultpb.ChangeRequest) []Fact {
 			values = quotedAmount.ReplaceAllStringFunc(values, func(quoted string) string { return plain.Amount(strings.Trim(quoted, `"`)) })
 			line = label(listEntry.ReplaceAllString(path, "$1, ")) + " changes from " + values
 		}
-		others = append(others, Fact{Name: "change", Value: Checksummed(plain.Text(line))})
+		others = append(others, changeOfRules(Checksummed(plain.Text(line)))...)
+	}
+	if r.GetAction() == string(fsm.ActionOf(fsm.SetWalletRules{})) && len(causes) > 0 { // the stored text names only the first
+		causes[0] = "at least one change allows more: " + causes[0]
 	}
 	why := cmp.Or(strings.Join(causes, "; "), "a rule requires "+some(needs, len(needs))+" for this")
 	return append([]Fact{{Name: "why it needs approval", Value: why}}, others...)
+}
+
+// replacedAddress matches a change from one address to another.
+var replacedAddress = regexp.MustCompile(`^(.*) changes from "(` + address.String() + `)" to "(` + address.String() + `)"$`)
+
+// changeOfRules puts an old address above the new one, because in a sentence nobody sees that one digit differs.
+func changeOfRules(line string) []Fact {
+	m := replacedAddress.FindStringSubmatch(line)
+	if m == nil {
+		return []Fact{{Name: "change", Value: line}}
+	}
+	what := m[1] + " gets another address"
+	if strings.EqualFold(Short(m[2]), Short(m[3])) {
+		what += ", which begins and ends like the old one"
+	}
+	return []Fact{{Name: "change", Value: what, Warns: true}, {Name: "old", Value: m[2]}, {Name: "new", Value: m[3], Warns: true}}
 }
 
 // limitInWords rewrites "ETH to any: per_period=2000 approval_after=never".
 func limitInWords(limit string) string {
 	return strings.Replace(setting.ReplaceAllStringFunc(limit, func(one string) string {
 		name, value, _ := strings.Cut(one, "=")
+		if value == "never" || value == "nobody" { // the rule is not set
+			return ""
+		}
 		if quotedAmount.MatchString(`"` + value + `"`) {
 			value = plain.Amount(value)
 		}

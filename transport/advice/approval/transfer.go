@@ -151,6 +151,26 @@ func recipients(all []fsm.Payment) string {
 	}
 }
 
+// larger puts large payments first, so that none hides at the end of a batch. A batch has one asset.
+func larger(p, q fsm.Payment) int { return q.Amount.Int().Cmp(p.Amount.Int()) }
+
+// largestFirst sorts the terms that stand for the payments of a batch, of which there is one for each.
+func largestFirst(terms []Fact, payments []fsm.Payment) []Fact {
+	first := slices.IndexFunc(terms, named("pays"))
+	if len(payments) <= maxLead || first < 0 || first+len(payments) > len(terms) {
+		return terms
+	}
+	order, sorted := make([]int, len(payments)), slices.Clone(terms)
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(i, j int) int { return larger(payments[i], payments[j]) })
+	for place, i := range order {
+		sorted[first+place] = terms[first+i]
+	}
+	return sorted
+}
+
 // destinations lists each address once.
 func destinations(all []fsm.Payment) (to []string) {
 	for _, p := range all {

@@ -25,6 +25,9 @@ const (
 	paidBefore, limitLeft = "paid before", "limit"
 )
 
+// Lookalike names the warning of a new address that a headline shows like a known one.
+const Lookalike = "lookalike"
+
 // Client is the part of the API that Wallets calls.
 type Client interface {
 	Explain(context.Context, *vaultpb.ExplainRequest, ...grpc.CallOption) (*vaultpb.ExplainReply, error)
@@ -136,7 +139,9 @@ func (w *walletReport) paidOn(chain uint64) map[string]earlier {
 }
 
 func (w *walletReport) paid(t fsm.Transfer) []Fact {
-	to := destinations(slices.DeleteFunc(slices.Clone(t.Payments), func(p fsm.Payment) bool { return p.Own }))
+	to := destinations(slices.DeleteFunc(slices.SortedStableFunc(slices.Values(t.Payments), larger), func(p fsm.Payment) bool {
+		return p.Own
+	}))
 	if len(to) == 0 {
 		return nil
 	} else if w.noHistory != "" {
@@ -172,7 +177,7 @@ func lookalikes(fresh []string, paid map[string]earlier) (all []Fact) {
 	}
 	for _, address := range fresh {
 		if other := known[strings.ToLower(Short(address))]; other != "" {
-			all = append(all, Fact{Name: "lookalike", Warns: true,
+			all = append(all, Fact{Name: Lookalike, Warns: true,
 				Value: Checksummed(address + " begins and ends like another address that was paid before, " + other)})
 		}
 	}

@@ -98,8 +98,14 @@ func read(kind string, text []byte, v any) error {
 		return fmt.Errorf("%d bytes, at most %d", len(text), MaxFile)
 	}
 	block, err := textfile.One(unmailed(text))
-	if err != nil || block.Type != kind {
-		return fmt.Errorf("it has no %s, or more than one", kind)
+	switch begins, ends := bytes.Count(text, []byte("BEGIN "+kind)), bytes.Count(text, []byte("END "+kind)); {
+	case err == nil && block.Type == kind:
+	case begins > ends:
+		return fmt.Errorf("its %s is incomplete: ask for the file again", kind)
+	case begins == 0:
+		return fmt.Errorf("it has no %s, so it is another kind of file", kind)
+	default:
+		return fmt.Errorf("its %s is damaged, or it has more than one: ask for the file again", kind)
 	}
 	if err := decoding.Unmarshal(block.Bytes, v); err != nil {
 		if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); unknown { // the files have no version number: they grow by fields

@@ -25,7 +25,9 @@ func TestEachRequestIsAnnouncedOnceWithItsPage(t *testing.T) {
 		}
 		return done.Request
 	}
-	ask := func(n int) string { return order(fsm.SetPasskeyAddress{Address: fmt.Sprintf("https://%d.example.com", n)}) }
+	ask := func(n int) string {
+		return order(fsm.SetPasskeyAddress{Address: fmt.Sprintf("https://%d.example.com", n)})
+	}
 	file := filepath.Join(t.TempDir(), "announced")
 	expect := func(want ...string) { // each call is a new process
 		t.Helper()

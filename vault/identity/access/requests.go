@@ -47,7 +47,11 @@ func (k *Keeper) request(s *fsm.State, r *fsm.ChangeRequest) Request {
 	out := Request{ChangeRequest: r, State: r.Ended}
 	out.Command, _ = fsm.DecodeCommand(r.Command) // the state machine has encoded it
 	now, _ := k.plane.Clock.Known()
-	if open := r.Open(max(s.Time(), fsm.TimeOf(now))); open && s.Approvals().Approved(r) {
+	if open := r.Open(max(s.Time(), fsm.TimeOf(now))); open && s.Wallets().Outdates(r, out.Command) {
+		shown := *r
+		shown.Reason = "the wallet's rules have changed since it was opened"
+		out.ChangeRequest, out.State = &shown, fsm.RequestOutdated
+	} else if open && s.Approvals().Approved(r) {
 		out.State = Approved
 	} else if open {
 		out.State = Waiting
@@ -121,6 +125,12 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 
 // Decide approves a request, rejects it or withdraws it.
 func (k *Keeper) Decide(ctx context.Context, c policy.Principal, id fsm.RequestID, d fsm.DecideRequest) (Request, uint64, error) {
+	s := k.plane.State()
+	if r := s.Approvals().Request(d.ID); d.Approve && r != nil && r.Ended == "" && maySee(s, c, r) {
+		if shown := k.request(s, r); shown.State == fsm.RequestOutdated {
+			return Request{}, 0, &control.Refused{Code: fsm.CodeConflict, Message: "request " + d.ID + " is outdated: " + shown.Reason}
+		}
+	}
 	if _, err := k.plane.Write(ctx, c, id, []any{d.ID, d.Approve, d.Reason}, d); err != nil {
 		return Request{}, 0, err
 	}

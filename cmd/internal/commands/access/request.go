@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/approval"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -128,10 +129,13 @@ func requestList(e *cli.Env) *cobra.Command {
 	wide := cli.ColumnsOf("id", "state", "requester", "expires_at", "ended_by", "action", "words")
 	c := AsApprover(e, &cobra.Command{Use: "list", Short: "List the requests that you have made or can approve; an auditor sees all", Args: cobra.NoArgs},
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			wallets := approval.NewWallets(c)
 			ask := func(ctx context.Context, q *vaultpb.ListRequestsRequest, opts ...grpc.CallOption) (*vaultpb.ListRequestsReply, error) {
 				page, err := c.ListRequests(ctx, q, opts...)
 				for _, r := range page.GetItems() {
-					acts[r.GetId()] = actOf(r)
+					if acts[r.GetId()] = actOf(r); !e.Structured() && paysLookalike(ctx, wallets, r) {
+						acts[r.GetId()] = "LOOKALIKE ADDRESS: " + acts[r.GetId()]
+					}
 				}
 				return page, err
 			}

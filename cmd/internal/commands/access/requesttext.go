@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,18 @@ func actOf(r *vaultpb.ChangeRequest) string {
 		return b.Headline + " (" + b.Wallet + ")"
 	}
 	return b.Headline
+}
+
+// paysLookalike reports whether a list would show a request like a payment to a known address, although it goes to another one.
+func paysLookalike(ctx context.Context, wallets *approval.Wallets, r *vaultpb.ChangeRequest) bool {
+	b, err := approval.Read(r, time.Now())
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, walletTime)
+	defer cancel()
+	wallets.Report(ctx, &b)
+	return slices.ContainsFunc(b.Reported, func(f approval.Fact) bool { return f.Name == approval.Lookalike })
 }
 
 // inWords is a request for people. If nobody will read it, it is only checked, and the node is asked nothing more.
@@ -58,6 +71,9 @@ func inWords(ctx context.Context, e *cli.Env, c *client.Client, r *vaultpb.Chang
 		t.line("needs", q.GetNeeds())
 		t.line("approved", strings.Join(q.GetHave(), ", "))
 		t.line("can", strings.Join(q.GetCan(), ", "))
+	}
+	if r.GetState() != "waiting" && r.GetState() != "approved" {
+		t.line("approved", strings.Join(approval.ApprovedBy(r), ", "))
 	}
 	t.line("expires", plain.Date(r.GetExpiresAt().AsTime()))
 	return t.String(), nil

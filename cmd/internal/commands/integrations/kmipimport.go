@@ -32,7 +32,8 @@ func kmipImport(e *cli.Env) *cobra.Command {
 		Long: `Import objects with their identifiers, names, states and attributes. FILE is the database of PyKMIP's server, which needs the
 program sqlite3, or a file with one JSON object for each KMIP object; - is stdin. See conclave help kmip for the format.
 
-The file is checked before the first import. If the command is interrupted, run it again: objects that are there already are kept.`,
+The file is checked before the first import, but a conflict with an object in the folder stops the command halfway. You can run it again:
+objects that are there already are kept as they are.`,
 		Example: "  conclave kmip import pykmip.db --folder kmip/nas",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if in.folder = strings.TrimSuffix(in.folder, "/"); fsm.ValidKeyName(in.folder) != nil {
@@ -116,11 +117,14 @@ func (in importing) run(ctx context.Context, e *cli.Env, c *client.Client, reque
 		k, result, err := importObject(ctx, c, r)
 		clear(r.GetSecret())
 		if err != nil {
-			e.Say("stopped at %s, after %d of %d objects; run the command again to continue", r.GetKey(), i, len(requests))
+			e.Say("stopped at %s, after %d of %d objects; those stay, and are skipped when you run the command again", r.GetKey(), i, len(requests))
 			return err
 		}
 		if e.WarnOfDuplicateName(k); fsm.StateNamed(k.GetState()) == fsm.StateCompromised {
 			e.Say("warning: %s is compromised, so a client needs a grant of key.exception to fetch it", k.GetName())
+		}
+		if result != "imported" && k.GetState() != r.GetState() {
+			e.Say("warning: %s stays %s, although the file says %s: see conclave key revoke", k.GetName(), k.GetState(), r.GetState())
 		}
 		rows = append(rows, objectRow(k).With("result", result))
 	}

@@ -108,6 +108,17 @@ func (o Object) check(r *vaultpb.ImportObjectRequest) error {
 	case len(r.GetSecret()) > fsm.MaxObjectBytes:
 		return fmt.Errorf("a secret of more than %d bytes is %w", fsm.MaxObjectBytes, ErrUnsupported)
 	}
+	c, bits := r.GetContent(), uint32(8*len(r.GetSecret()))
+	if c.GetType() == ttlv.ObjectSymmetricKey && c.GetAlgorithm() == ttlv.AlgorithmAES {
+		if c.GetBits() != bits || !slices.Contains([]uint32{128, 192, 256, 512}, bits) { // XTS has two keys
+			return fmt.Errorf("an AES key of %d bits with a secret of %d bits is %w", c.GetBits(), bits, ErrUnsupported)
+		}
+	}
+	now := fsm.TimeOf(time.Now())
+	at := func(t *timestamppb.Timestamp) fsm.Time { return fsm.Time(t.GetSeconds() * 1000) }
+	if !fsm.StateNamed(o.State).FitsDates(at(r.GetActivateAt()), at(r.GetDeactivateAt()), now) {
+		return fmt.Errorf("its activation and deactivation dates contradict the state %s", o.State)
+	}
 	return nil
 }
 
