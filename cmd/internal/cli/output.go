@@ -361,6 +361,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 			return ""
 		}
 	}
+	if kind.Of(err) == kind.AlreadyExists && (cmd.Name() == "cancel-destroy" || cmd.HasParent() && cmd.Parent().Name() == "kmip") {
+		return "conclave kmip list" // unlike a key's name, an object's can be used again
+	}
 	if identity := cmd.Flags().Lookup("identity"); kind.Of(err) == kind.Unauthenticated && identity != nil && identity.Changed && cmd.Name() != "deny" {
 		return "" // a custodian has no certificate to check
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/transit/numbered"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -69,6 +70,7 @@ conclave kmip list shows it. A name that another object in the folder has is ref
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key, req.NewName = e.Flags.RequestID, args[0], args[1]
+			warnOfNumber(cmd.Context(), e, c, args[0])
 			reply, err := c.RenameObject(cmd.Context(), req)
 			return printObject(e, reply, err)
 		}),
@@ -86,12 +88,23 @@ conclave kmip restore brings it back. KEY is the name of its key, as conclave km
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key = e.Flags.RequestID, args[0]
+			warnOfNumber(cmd.Context(), e, c, args[0])
 			reply, err := c.DestroyObject(cmd.Context(), req)
 			return printObject(e, reply, err)
 		}),
 	}
 	cli.WhyFlag(c, &req.Reason, false)
 	return c
+}
+
+// warnOfNumber says when an object that is about to lose its name may be a key of MariaDB's. The change itself reports any error.
+func warnOfNumber(ctx context.Context, e *cli.Env, c *client.Client, key string) {
+	reply, _ := c.GetObject(ctx, &vaultpb.ObjectRequest{Key: key})
+	for _, a := range reply.GetKey().GetObject().GetAttributes() {
+		if name := string(a.GetValue()); a.GetName() == fsm.AttributeName && numbered.IsNumber(name) {
+			e.Say("warning: if this is MariaDB's key %s, the server cannot start without an object of that name", name)
+		}
+	}
 }
 
 // printObject prints the outcome of a change of one object.

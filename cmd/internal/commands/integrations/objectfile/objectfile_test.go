@@ -53,6 +53,8 @@ func TestFaultsAreNamedWithoutTheSecret(t *testing.T) {
 		{`symmetric-key`, `PrivateKey`, "PrivateKey", true},
 		{`"state"`, `"format":3,"state"`, "format 3", true},
 		{`"state"`, `"initial_date":"yesterday","state"`, "initial_date", false},
+		{`"state"`, `"bits":256,"state"`, "256 bits with a secret of 128", true},
+		{`"state"`, `"deactivation_date":"2020-01-01T00:00:00Z","state"`, "contradict", false},
 		{`"Name"`, `"State"`, `"State"`, true},
 		{`00000005`, `05`, "TTLV value", false},
 		{`"b"`, `"` + strings.Repeat("b", fsm.MaxAttributesBytes) + `"`, "bytes of them", true},
