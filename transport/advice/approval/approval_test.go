@@ -142,7 +142,7 @@ func TestEveryPaymentOfABatchIsShown(t *testing.T) {
 func TestAWalletsRulesAreInWords(t *testing.T) {
 	limit := fsm.Limit{Asset: "USDC", To: []string{"any"}, PerPeriod: "5000000"}
 	b := read(t, fsm.SetWalletRules{Name: "hot", Rules: fsm.WalletRules{Period: day, Chains: []fsm.ChainRules{{Limits: []fsm.Limit{limit}}}}})
-	has(t, lines(b.Terms), "\nperiod: 24 hours", "limit: USDC to any: per transaction unlimited; per period 5,000,000; approval after never")
+	has(t, lines(b.Terms), "\nperiod: 24 hours", "limit: USDC to any: per transaction unlimited; per period 5,000,000\n")
 }
 
 func TestADestructionHasItsVersionsAndDate(t *testing.T) {
