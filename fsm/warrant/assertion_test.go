@@ -105,7 +105,7 @@ func FuzzAnAssertionCountsOnlyWithItsOwnData(f *testing.F) {
 	f.Add(good.Signature, good.AuthenticatorData, good.ClientData)
 	f.Fuzz(func(t *testing.T, signature, data, client []byte) {
 		a := warrant.Assertion{Key: good.Key, Signature: signature, AuthenticatorData: data, ClientData: client}
-		if a.Check(passkeyOrigin, approveOne) == nil && !(slices.Equal(data, good.AuthenticatorData) && slices.Equal(client, good.ClientData)) {
+		if a.Check(passkeyOrigin, approveOne) == nil && (!slices.Equal(data, good.AuthenticatorData) || !slices.Equal(client, good.ClientData)) {
 			t.Error("it counts")
 		}
 	})

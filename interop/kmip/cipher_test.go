@@ -83,7 +83,7 @@ func TestOpenBaosSeal(t *testing.T) {
 		if err == nil && bytes.Equal(got, root) {
 			return "the root key"
 		}
-		return fmt.Sprint(got, err)
+		return fmt.Sprintf("%x %v", got, err)
 	}
 	says(t, unseal(), "the root key")
 	wrapped.Ciphertext[0] ^= 1

@@ -96,7 +96,7 @@ type requestText struct{ strings.Builder }
 
 func (t *requestText) line(name, value string) {
 	if value != "" {
-		fmt.Fprintf(t, "%-10s  %s\n", name, quote.Line(value))
+		_, _ = fmt.Fprintf(t, "%-10s  %s\n", name, quote.Line(value))
 	}
 }
 
@@ -114,7 +114,7 @@ func (t *requestText) section(heading string, facts []approval.Fact) {
 		if f.Warns {
 			mark = "!"
 		}
-		fmt.Fprintf(t, "%s %-*s  %s\n", mark, width, quote.Line(f.Name), cmp.Or(quote.Line(f.Value), cli.Empty))
+		_, _ = fmt.Fprintf(t, "%s %-*s  %s\n", mark, width, quote.Line(f.Name), cmp.Or(quote.Line(f.Value), cli.Empty))
 	}
 }
 
