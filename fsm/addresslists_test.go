@@ -160,3 +160,49 @@ func TestARestoreTightensListsAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatAListRefuses(t *testing.T) {
+	x := listing(t)
+	for says, c := range map[string]fsm.Command{
+		"named like a key":          fsm.ChangeAddressList{Name: "a b", Kind: allowing},
+		"no wallets for":            fsm.ChangeAddressList{Name: "new", Kind: fsm.ListKind{Chain: "other"}},
+		"at most 250 well-formed":   allows("short"),
+		"at most 4000 well-formed":  fsm.StageAddresses{Name: "customers", Kind: allowing, Stage: "s", Addresses: []string{"short"}},
+		"needs a label":             fsm.StageAddresses{Name: "customers", Kind: allowing},
+		"allows more is staged":     fsm.ChangeAddressList{Name: "sanctions", Kind: denying, Count: 1},
+		"not the name of an":        setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.DenyLists = []string{"a b"} })),
+		"names 17 lists":            setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.DenyLists = make([]string, 17) })),
+		"narrows a limit":           setRules(withChain(func(c *fsm.ChainRules) { c.Limits[1].AllowLists = []string{"customers"} })),
+		"may be at most 1000":       setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.StopAfterRefusals = fsm.MaxRefusals + 1 })),
+		"transactions have change":  setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.ChangeAddresses = 1 })),
+		"batches: each one must be": setRules(withChain(func(c *fsm.ChainRules) { c.Batches = []string{"short"} })),
+	} {
+		x.turnsDown(c, fsm.CodeInvalid, says)
+	}
+}
+
+func TestADeletedListLeavesNoAddress(t *testing.T) {
+	x, deletion := newExchange(t, hotRules()).raised(), fsm.ChangeAddressList{Name: "customers", Kind: allowing, Delete: true}
+	x.turnsDown(deletion, fsm.CodeNotFound, "no address list")
+	x.must(allows(shop))
+	x.stages("one", []string{cold})
+	x.must(deletion)
+	if all := x.m.State().AddressLists().All(); len(all) > 0 {
+		t.Fatalf("%+v is left", all[0])
+	}
+	x.must(allows())
+	for _, staged := range []bool{false, true} {
+		if got := slices.Collect(x.m.State().AddressLists().Addresses("customers", staged, "")); len(got) > 0 {
+			t.Errorf("a new list of that name has %v", got)
+		}
+	}
+}
+
+func TestApproversSeeEachAddressOfASmallChange(t *testing.T) {
+	c := undo(denies(shop, cold))
+	c.Reason = "delisted"
+	want := []string{"list: sanctions, a deny list for ethereum", "removes: " + shop, "removes: " + cold, "reason: delisted"}
+	if got := fsm.Words(c); !slices.Equal(got, want) {
+		t.Errorf("%q", got)
+	}
+}

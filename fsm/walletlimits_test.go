@@ -175,3 +175,18 @@ func TestABatchCountsEachRecipient(t *testing.T) {
 		t.Errorf("a call of a batch contract: %v", err)
 	}
 }
+
+func TestTheReleaseOfAStoppedWalletNamesItsRefusals(t *testing.T) {
+	x := atLevel3(t, changed(hotRules(), func(r *fsm.WalletRules) { r.StopAfterRefusals = 2 }))
+	for i, to := range []string{mallory, haven} {
+		c := dollars(0, "1", to, fsm.NoAllowance)
+		if got := x.m.State().Wallets().Of("hot").Refusals(x.clock); got != i {
+			t.Errorf("%d refusals count, want %d", got, i)
+		}
+		x.by(x.app, fsm.CodeOK, fsm.RefusalOf("hot", c.Transfer.Hash(), x.expect(c, fsm.CodeDenied, "").Message))
+	}
+	why := x.m.State().Approvals().Request(x.asks(fsm.ReleaseWallet{Name: "hot"})).Why
+	if !strings.Contains(why, "app was told: no limit allows USDC to "+mallory) || !strings.Contains(why, haven) {
+		t.Errorf("approvers read: %s", why)
+	}
+}

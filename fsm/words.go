@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
@@ -24,20 +23,6 @@ func Words(c Command) []string {
 	var all []string
 	words(&all, "", reflect.ValueOf(c))
 	return all
-}
-
-// Effect picks from the Words of a wallet's transfer what tells it from others in a list: its first payment, or else what it calls or
-// says. It is empty for other commands.
-func Effect(words []string) string {
-	for _, name := range []string{"pays: ", "the Safe pays: ", "contract: ", "message: "} {
-		named := slices.DeleteFunc(slices.Clone(words), func(word string) bool { return !strings.HasPrefix(word, name) })
-		if len(named) > 1 {
-			return fmt.Sprintf("%s, and %d more", named[0], len(named)-1)
-		} else if len(named) == 1 {
-			return named[0]
-		}
-	}
-	return ""
 }
 
 var wordBegins = regexp.MustCompile(`([a-z])([A-Z])`)
