@@ -185,7 +185,8 @@ func TestTheReleaseOfAStoppedWalletNamesItsRefusals(t *testing.T) {
 		}
 		x.by(x.app, fsm.CodeOK, fsm.RefusalOf("hot", c.Transfer.Hash(), x.expect(c, fsm.CodeDenied, "").Message))
 	}
-	why := x.m.State().Approvals().Request(x.asks(fsm.ReleaseWallet{Name: "hot"})).Why
+	id := x.asks(fsm.ReleaseWallet{Name: "hot"})
+	why := x.m.State().Approvals().Request(id).Why
 	if !strings.Contains(why, "app was told: no limit allows USDC to "+mallory) || !strings.Contains(why, haven) {
 		t.Errorf("approvers read: %s", why)
 	}
