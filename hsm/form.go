@@ -19,6 +19,14 @@ const (
 	FormECDH Form = "ecdh-p256+x963kdf-sha256+aes256-kwp" // keywrap.WrapECDH; CKM_ECDH_AES_KEY_WRAP
 )
 
+// Forms that cloud key managers take. A recipient with an RSA key has one of them only if ParseRecipient is asked for it.
+const (
+	// FormRSASHA1 is FormRSA with SHA-1 in OAEP and in MGF1 (keywrap.WrapRSASHA1). OAEP does not need a collision-resistant hash.
+	FormRSASHA1 Form = "rsa-oaep-sha1+aes256-kwp"
+	// FormOAEP is a secret key directly under OAEP with SHA-256 (keywrap.WrapOAEP; CKM_RSA_PKCS_OAEP), without a temporary AES key.
+	FormOAEP Form = "rsa-oaep-sha256"
+)
+
 // shortForms are the names that users type.
 var shortForms = map[string]Form{"rsa-aes": FormRSA, "ecdh": FormECDH}
 
@@ -57,6 +65,9 @@ func ParseRecipient(spki []byte, form Form) (Recipient, error) {
 	r, err := parseRecipient(spki)
 	if err != nil {
 		return Recipient{}, err
+	}
+	if r.form == FormRSA && (form == FormRSASHA1 || form == FormOAEP) {
+		r.form = form
 	}
 	if form != "" && form != r.form {
 		return Recipient{}, fmt.Errorf("%w: the recipient's key is for the form %s, not %.64s", ErrInput, r.form, form)
@@ -98,7 +109,15 @@ func (r Recipient) Form() Form { return r.form }
 // PublicKey is the DER SubjectPublicKeyInfo.
 func (r Recipient) PublicKey() []byte { return bytes.Clone(r.spki) }
 
-// RSA is the key of FormRSA, else nil.
+// Takes returns ErrInput if the recipient's form cannot carry a key of the algorithm.
+func (r Recipient) Takes(a Algorithm) error {
+	if r.form == FormOAEP && a.Asymmetric() {
+		return fmt.Errorf("%w: the form %s carries only AES and HMAC keys, not %s", ErrInput, r.form, a)
+	}
+	return nil
+}
+
+// RSA is the key of FormRSA, FormRSASHA1 and FormOAEP, else nil.
 func (r Recipient) RSA() *rsa.PublicKey { return r.rsa }
 
 // ECDH is the key of FormECDH, else nil.

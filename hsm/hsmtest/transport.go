@@ -24,6 +24,7 @@ func RunTransport(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port)
 		{"import once", testImportOnce},
 		{"import refusals", testImportRefusals},
 		{"export", testExport},
+		{"export in the clouds' forms", testExportForms},
 		{"export refusals", testExportRefusals},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.test(t, unsealed(t, open)) })

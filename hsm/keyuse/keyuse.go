@@ -17,7 +17,8 @@ type Port interface {
 type Exporter interface {
 	// Export checks k as Open does, then unwraps it and wraps the material (the raw secret, or PKCS#8 DER of the private key) to the recipient, inside
 	// the token. Only what was wrapped under wrap-export leaves: hsm.ErrInput for any other key. hsm.ErrSealed, hsm.ErrGeneration,
-	// hsm.ErrWrappedKey.
+	// hsm.ErrWrappedKey. The format is to.Form(): hsm.ErrInput if to.Takes refuses the algorithm, and hsm.ErrUnsupported, with the missing
+	// mechanism, for a form that the device cannot write.
 	Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) ([]byte, error)
 }
 

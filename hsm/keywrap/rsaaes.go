@@ -3,8 +3,10 @@ package keywrap
 import (
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha1"
 	"crypto/sha256"
 	"fmt"
+	"hash"
 )
 
 // ephemeralSize is the length in bytes of the AES key between the two layers.
@@ -15,6 +17,28 @@ const ephemeralSize = 32
 // key of 256 bits, the form in which cloud key managers take keys from outside. ErrInput for what Wrap does not take, or an RSA
 // key that is too small for OAEP.
 func WrapRSA(public *rsa.PublicKey, plaintext []byte) ([]byte, error) {
+	return wrapRSA(sha256.New(), public, plaintext)
+}
+
+// WrapRSASHA1 is WrapRSA with SHA-1 in OAEP and in MGF1, for recipients that take nothing else.
+func WrapRSASHA1(public *rsa.PublicKey, plaintext []byte) ([]byte, error) {
+	return wrapRSA(sha1.New(), public, plaintext)
+}
+
+// WrapOAEP encrypts a secret key directly with RSA-OAEP: SHA-256, MGF1 over SHA-256 and no label. ErrInput if the secret does not fit.
+func WrapOAEP(public *rsa.PublicKey, secret []byte) ([]byte, error) {
+	return encryptOAEP(sha256.New(), public, secret)
+}
+
+func encryptOAEP(h hash.Hash, public *rsa.PublicKey, secret []byte) ([]byte, error) {
+	wrapped, err := rsa.EncryptOAEP(h, rand.Reader, public, secret, nil)
+	if err != nil {
+		return nil, fmt.Errorf("%w: RSA-OAEP: %w", ErrInput, err)
+	}
+	return wrapped, nil
+}
+
+func wrapRSA(h hash.Hash, public *rsa.PublicKey, plaintext []byte) ([]byte, error) {
 	ephemeral := make([]byte, ephemeralSize)
 	defer clear(ephemeral)
 	if _, err := rand.Read(ephemeral); err != nil {
@@ -24,14 +48,14 @@ func WrapRSA(public *rsa.PublicKey, plaintext []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	outer, err := rsa.EncryptOAEP(sha256.New(), rand.Reader, public, ephemeral, nil)
+	outer, err := encryptOAEP(h, public, ephemeral)
 	if err != nil {
-		return nil, fmt.Errorf("%w: RSA-OAEP: %w", ErrInput, err)
+		return nil, err
 	}
 	return append(outer, inner...), nil
 }
 
-// UnwrapRSA is the inverse. Every failure is ErrUnwrap, and the inner layer is tried whether or not the outer one opened, so that neither text
+// UnwrapRSA inverts WrapRSA. Every failure is ErrUnwrap, and the inner layer is tried whether or not the outer one opened, so that neither text
 // nor clock tells which layer failed (Manger 2001). The caller wipes what it gets.
 func UnwrapRSA(private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
 	size := private.Size()

@@ -22,6 +22,9 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	if !k.Binding.Exportable {
 		return nil, fmt.Errorf("%w: this version was created without --exportable and can never be exported; create a new key with --exportable", hsm.ErrInput)
 	}
+	if err := to.Takes(k.Binding.Algorithm); err != nil {
+		return nil, err
+	}
 	return erased(func() ([]byte, error) { return t.export(s, k, to) })
 }
 
@@ -46,6 +49,10 @@ func wrapTo(to hsm.Recipient, material []byte) ([]byte, error) {
 	switch to.Form() {
 	case hsm.FormRSA:
 		return keywrap.WrapRSA(to.RSA(), material)
+	case hsm.FormRSASHA1:
+		return keywrap.WrapRSASHA1(to.RSA(), material)
+	case hsm.FormOAEP:
+		return keywrap.WrapOAEP(to.RSA(), material)
 	case hsm.FormECDH:
 		return keywrap.WrapECDH(to.ECDH(), material)
 	}
