@@ -19,7 +19,7 @@ var (
 	// ErrModule: the module does not compute or does not enforce what keys need. The error says what.
 	ErrModule = errors.New("hsm/pkcs11: the module is refused")
 	// ErrHung: Initialize, Create, Open or Close has given up waiting for a call of the module. What is open stays open until the call
-	// returns or the process ends.
+	// returns or the process ends. The hsm.ErrLost of an open token also matches it, from two minutes after a call began until it returns.
 	ErrHung = errors.New("hsm/pkcs11: a call of the module does not return")
 )
 

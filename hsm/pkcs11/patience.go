@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"github.com/conclave-vault/conclave/hsm"
 )
 
 // starting is what Initialize, Create and Open do, as long as somebody waits for it.
@@ -62,7 +64,44 @@ func patiently[T any](opt Options, what string, pins [][]byte, f func(s *startin
 // hungBeats is after how many beats a call that has not returned counts as hung: longer than any device takes for an RSA key of 4096 bits.
 const hungBeats = 24
 
-var errHung = errors.New("a call of the module has not returned for " + (hungBeats * beat).String() + "; if it never does, restart the process")
+// errHung is the reason of a loss for as long as the call has not returned, so that the token's owner can decide to end the process.
+var errHung = fmt.Errorf("%w (it has not returned for %s)", ErrHung, hungBeats*beat)
+
+// loseHung seals the token because a call hangs. The link may already be lost for another reason.
+func (l *link) loseHung() {
+	_ = l.lose(errHung) // logged there
+	l.markHung()
+}
+
+// markHung adds errHung to the reason of a lost link. Only the supervisor replaces a reason.
+func (l *link) markHung() {
+	if before := l.lost.Load(); before != nil && !errors.Is(*before, ErrHung) {
+		reason := fmt.Errorf("%w; during recovery: %w", *before, errHung)
+		l.lost.Store(&reason)
+	}
+}
+
+// awaitModule runs f, a step of the recovery of a lost link that calls the module or waits for calls. The link is marked as hung while f
+// takes too long. There is nothing else to do: a second try would wait behind the first.
+func (t *Token) awaitModule(dead *link, f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+	case <-t.opt.After(hungBeats * beat):
+		dead.markHung()
+		t.log.Error("the device does not answer during recovery; check it and its connection, and restart the process if that does not help",
+			"serial", t.info.Serial, "err", errHung)
+		<-done
+	}
+	if errors.Is(*dead.lost.Load(), ErrHung) {
+		reason := fmt.Errorf("%w: a call of the module returned late, and the device is not back yet", hsm.ErrLost)
+		dead.lost.Store(&reason)
+	}
+}
 
 // watch knows how long the calls under way have been. It counts beats of the supervisor and reads no clock: a call takes microseconds, and so
 // would the reading. C cannot be cancelled, so all that follows from a hung call is that nobody else waits behind it: the token is

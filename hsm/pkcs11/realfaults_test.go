@@ -291,10 +291,8 @@ func TestAHungDeviceIsNoticed(t *testing.T) {
 	}
 	r.clock.tick(t, hung)
 	eventually(t, "the token is given up", r.isLost)
+	eventually(t, "a use names the cause", func() bool { return errors.Is(opSign.run(t.Context(), r), pkcs11.ErrHung) })
 	end()
-	if err := opSign.run(t.Context(), r); err == nil || !strings.Contains(err.Error(), "has not returned for 2m0s") {
-		t.Errorf("a use: %v", err)
-	}
 	r.clock.tick(t, try1) // the old link goes when the look has returned after all
 	eventually(t, "the token comes back", func() bool { return !r.isLost() })
 }

@@ -47,7 +47,7 @@ func (t *Token) supervise() {
 		case <-t.doubts:
 		case <-t.opt.After(wait):
 			if l := t.link.Load(); wait == beat && l.calls.tick() {
-				_ = l.lose(errHung) // logged there
+				l.loseHung()
 				continue
 			}
 		case <-t.closing:
@@ -75,7 +75,7 @@ func (t *Token) look(misses int) int {
 	select {
 	case err = <-answered:
 	case <-t.opt.After(hungBeats * beat):
-		_ = l.lose(errHung) // logged there
+		l.loseHung()
 		return 0
 	case <-t.closing:
 		return 0
@@ -84,7 +84,7 @@ func (t *Token) look(misses int) int {
 	case err == nil:
 		return 0
 	case isGone(err) || errors.Is(err, errNotAlive) || misses > 0:
-		_ = l.lose(err) // logged there
+		t.awaitModule(l, func() { _ = l.lose(err) }) // logged there; it closes sessions, which can hang
 		return 0
 	}
 	t.log.Warn("the device returned an error and is checked", "err", err)
@@ -109,13 +109,17 @@ func (t *Token) alive(l *link) error {
 // rebuild waits until nobody calls the module, then tries to make a new link until it succeeds. False: the token is closed, or must
 // not be tried again.
 func (t *Token) rebuild(dead *link) bool {
-	select {
-	case <-dead.Shut():
-	case <-t.closing:
+	t.awaitModule(dead, func() {
+		select {
+		case <-dead.Shut():
+			t.module.retire()
+			t.linked = false
+		case <-t.closing:
+		}
+	})
+	if t.linked {
 		return false
 	}
-	t.module.retire()
-	t.linked = false
 	told := ""
 	for wait, try := firstTry, 0; ; wait, try = min(2*wait, lastTry), try+1 {
 		select {
@@ -123,7 +127,9 @@ func (t *Token) rebuild(dead *link) bool {
 		case <-t.closing:
 			return false
 		}
-		l, err := t.relinkPatiently(try > 0)
+		var l *link
+		var err error
+		t.awaitModule(dead, func() { l, err = t.relink(try > 0) })
 		if err == nil {
 			t.linked = true
 			t.link.Store(l)
@@ -139,27 +145,6 @@ func (t *Token) rebuild(dead *link) bool {
 			told = text
 		}
 	}
-}
-
-// relinkPatiently is relink, and tells the operator if the device does not answer. There is nothing else to do: a second try would wait behind
-// the first.
-func (t *Token) relinkPatiently(restart bool) (*link, error) {
-	var l *link
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		l, err = t.relink(restart)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return l, err
-	case <-t.opt.After(hungBeats * beat):
-	}
-	t.log.Error("the device does not answer during recovery; check it and its connection, and restart the process if that does not help",
-		"serial", t.info.Serial, "err", errHung)
-	err := <-done
-	return l, err
 }
 
 // isFinal reports what trying again can only make worse: a refused PIN, and a token that is not the one that was opened.

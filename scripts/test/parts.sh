@@ -192,6 +192,8 @@ part_full() {
 
 part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
+part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" slice=29 package=cmd/e2e \
+  files='hsm/pkcs11/(patience|supervise)\.go cmd/internal/node/hung\.go vault/custody/seal/exit\.go' tests=TestAHungModuleEndsItsNode
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
   covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'

@@ -51,6 +51,9 @@ func (n *node) facts() alert.Facts {
 		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(), Anchor: n.vault.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
 	f.Summarised = n.usage.Summarised()
+	if hung := n.hung.Load(); hung != nil {
+		f.Hung = *hung
+	}
 	// A node that has started without a quorum may have no state, and is sealed all the same.
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil

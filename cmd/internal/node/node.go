@@ -78,6 +78,8 @@ type node struct {
 	tracer     *traces.Tracer // nil: tracing is off
 	epochs     epochs
 	fatal      chan error
+
+	hung atomic.Pointer[string] // the text of the alert module-hung; nil while no call hangs
 }
 
 // Run runs a node until ctx ends or something fails for good.
@@ -378,6 +380,7 @@ func (n *node) serve(ctx context.Context) error {
 	})
 	health := start("health", n.health.Run)
 	status := start("status", n.showStatus)
+	module := start("module", n.watchModule)
 	n.log.Info("running", "api", n.cfg.API.Advertise, "cluster", n.cfg.Cluster.Advertise, "version", n.version,
 		"commit", version.Commit())
 	var reason error
@@ -387,9 +390,9 @@ func (n *node) serve(ctx context.Context) error {
 	case reason = <-n.fatal:
 	}
 	for _, p := range []*part{
-		api, health, status, alerts, events, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk,
+		module, api, health, status, alerts, events, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk,
 	} {
-		reason = errors.Join(reason, p.stop())
+		reason = errors.Join(reason, p.stop(n.stopLimit()))
 	}
 	return reason
 }
@@ -405,6 +408,7 @@ func (n *node) saveBackups(ctx context.Context) error {
 
 // part is one component's goroutine. It has a context of its own, because the order in which parts end is not that of ctx.
 type part struct {
+	name   string
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
@@ -412,7 +416,7 @@ type part struct {
 
 func startPart(ctx context.Context, name string, run func(context.Context) error, failed chan<- error) *part {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	p := &part{cancel: cancel, done: make(chan struct{})}
+	p := &part{name: name, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
 		err := run(ctx)
@@ -429,10 +433,15 @@ func startPart(ctx context.Context, name string, run func(context.Context) error
 	return p
 }
 
-func (p *part) stop() error {
+// stop waits for the part to end, or until limit fires. A nil limit never does.
+func (p *part) stop(limit <-chan time.Time) error {
 	p.cancel()
-	<-p.done
-	return p.err
+	select {
+	case <-p.done:
+		return p.err
+	case <-limit:
+		return fmt.Errorf("stopping %s: abandoned, because it waits for the PKCS #11 module", p.name)
+	}
 }
 
 func (n *node) close() {

@@ -265,3 +265,9 @@ func printable(b []byte, random func([]byte) error) error {
 	}
 	return err
 }
+
+// Hung reports whether a call into the token's PKCS #11 module began over two minutes ago and has not returned.
+func Hung(t hsm.Token) bool {
+	_, err := t.Master()
+	return errors.Is(err, pkcs11.ErrHung)
+}

@@ -362,6 +362,13 @@ groups:
           summary: "An event of misuse is open."
           description: "Run conclave alerts as an administrator, an auditor or a security officer."
 
+      - alert: ConclaveModuleHung
+        expr: conclave_alert{name="module-hung"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "module-hung: it cannot use keys or accept connections until the call returns or the node restarts."
+          description: "Run conclave help devices."
+
       - alert: ConclaveUsageLogSummarised
         expr: conclave_alert{name="usage-log-summarised"} == 1
         labels: {severity: warning}

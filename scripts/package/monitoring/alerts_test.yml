@@ -340,6 +340,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-held"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restriction-unheard"}', values: 1+0x5}
@@ -366,6 +367,7 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
+          - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
           - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}
           - {labels: '{alertname="ConclaveKeysHeld"}', value: 1}
           - {labels: '{alertname="ConclaveRestrictionUnheard"}', value: 1}

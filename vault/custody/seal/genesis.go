@@ -132,6 +132,7 @@ const (
 	kindBeat    = "restart-beat"
 	kindHears   = "restart-hears"
 	kindReturn  = "restart-return"
+	kindStandIn = "stand-in"
 )
 
 // deliveredEntropy is a custodian's value on its way to the dealing node, sealed to it: the log never sees it.

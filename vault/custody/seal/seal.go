@@ -71,6 +71,7 @@ func New(cfg Config) *Keeper {
 	control.HandleFrom(k.plane, kindBeat, k.escrow.hear)
 	control.HandleFrom(k.plane, kindReturn, k.escrow.giveBack)
 	control.Handle(k.plane, kindHears, k.escrow.hears)
+	control.HandleFrom(k.plane, kindStandIn, k.standIn)
 	control.Handle(k.plane, kindShare, k.receiveShare)
 	control.Handle(k.plane, kindCards, k.cards.collect)
 	control.Handle(k.plane, kindView, k.signView)

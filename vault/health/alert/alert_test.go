@@ -150,6 +150,7 @@ func TestEachRule(t *testing.T) {
 		"+consensus-trouble":        func(f *alert.Facts) { f.ConsensusTrouble = true },
 		"+restart-needs-custodians": func(f *alert.Facts) { f.NoRestart = true },
 		"+restriction-unheard":      func(f *alert.Facts) { f.MayDecrypt = 1 },
+		"+module-hung":              func(f *alert.Facts) { f.Hung = "a call has not returned" },
 		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
 		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },
 		"+disk-full":                func(f *alert.Facts) { f.Disk = "full" },

@@ -35,6 +35,8 @@ type Facts struct {
 	Summarised                    string   // whose uses the usage log has only summaries of
 	Clock                         string   // and of its clock; the leader, of all clocks
 	Receivers                     int      // that are behind
+	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
+	Hung string
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
 	Certificate, Authority time.Time
 	// HostCertificate is when the first of the operator's certificates for the API port ends; zero: there is none.
@@ -131,6 +133,9 @@ const NodeGone = "node-gone"
 // NoNodeServes is also raised by the node that gathers a status, and by a client that gets no status. See WithOutage.
 const NoNodeServes = "no-node-serves"
 
+// ModuleHung is also shown as the node's error in a status.
+const ModuleHung = "module-hung"
+
 // DatacenterNeeded is raised by the node that gathers a status.
 const DatacenterNeeded = "datacenter-needed"
 
@@ -148,6 +153,9 @@ var Rules = []Rule{
 	{Name: "node-sealed", Severity: Critical, hold: 5 * time.Minute,
 		Why: "it cannot use keys until custodians unseal it", Next: "conclave ceremony unseal --identity FILE",
 		what: func(f Facts) string { return when(f.Sealed, "the node is sealed") }},
+	{Name: ModuleHung, Severity: Critical,
+		Why: "it cannot use keys or accept connections until the call returns or the node restarts", Next: "conclave help devices",
+		what: func(f Facts) string { return f.Hung }},
 	{Name: "tree-differs", Severity: Critical, Why: "a disk is damaged, or somebody has changed a log", Next: "conclave log verify",
 		what: func(f Facts) string {
 			return when(f.OtherTree, "the node's lifecycle log differs from that of the other nodes")

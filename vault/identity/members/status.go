@@ -446,10 +446,14 @@ func (k *Keeper) local() NodeStatus {
 			}
 		}
 	}
+	lost := k.cfg.Seal.SealedBy()
+	if i := slices.IndexFunc(alerts, func(a alert.Alert) bool { return a.Name == alert.ModuleHung }); i >= 0 {
+		lost = alerts[i].What // it also says whether the node will exit
+	}
 	disk := k.plane.Disk.Report()
 	return NodeStatus{
 		Alerts: alerts, Backup: backup, SyslogTrouble: syslog, RestartTrouble: k.cfg.Seal.RestartTrouble(), RotationTrouble: k.cfg.Seal.RotationTrouble(), Keeps: k.cfg.Seal.Keeps(),
-		Error:  cmp.Or(text(k.plane.Replica.Differs()), text(k.plane.Proposer.Trouble()), k.cfg.Seal.SealedBy(), k.plane.Clock.Alarm()),
+		Error:  cmp.Or(text(k.plane.Replica.Differs()), text(k.plane.Proposer.Trouble()), lost, k.plane.Clock.Alarm()),
 		Sealed: k.cfg.Seal.Unsealed(s) != nil, Role: k.role(), Applied: s.Applied(), Digest: digest, DigestIndex: index,
 		Understands: fsm.FeatureLevel,
 		Lease:       k.leased(s), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
