@@ -116,6 +116,23 @@ func TestProviderSettingsOfLevel2(t *testing.T) {
 	}
 }
 
+func TestUserinfoNeedsLevel3(t *testing.T) {
+	asks := provider("sso")
+	asks.Authority.Provider.Userinfo = true
+	for _, s := range levelStages(t) {
+		s.expect(fsm.CodeUnsupported, asks)
+	}
+	s := newStage(t)
+	first := s.init(true)
+	first.FeatureLevel = 3
+	s.must(first)
+	s.genesis(1, "alice")
+	s.must(asks)
+	if !s.m.State().Foreign().Authority("sso").Provider.Userinfo {
+		t.Error("the setting is lost")
+	}
+}
+
 func TestARuleQuotesItsName(t *testing.T) {
 	if got, want := denyOf("@sso/O'Neil & Co").Add[0].String(), `deny '@sso/O'\''Neil & Co' key.sign web`; got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -62,6 +62,9 @@ type Provider struct {
 	// These are encrypted under FactorKey, so that no log, disk or backup has them in clear.
 	ClientSecret   []byte `cbor:"15,keyasint,omitempty" level:"2"`
 	DiscoveryToken []byte `cbor:"16,keyasint,omitempty" level:"2"` // a bearer token for discovery and for the keys
+
+	// Userinfo has the node ask the provider's userinfo endpoint for claims that a token lacks.
+	Userinfo bool `cbor:"50,keyasint,omitempty" level:"3"`
 }
 
 // detail tells the log of the settings of feature level 2 that decide whose tokens count.
@@ -71,6 +74,9 @@ func (p *Provider) detail() (text string) {
 	}
 	if p.TrustEmail {
 		text += " trust_email=true"
+	}
+	if p.Userinfo {
+		text += " userinfo=true"
 	}
 	if p.JWKSURL != "" {
 		text += " jwks_url=" + Quoted(p.JWKSURL)

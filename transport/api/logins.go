@@ -19,10 +19,16 @@ func (s loginsServer) GetProvider(ctx context.Context, r *vaultpb.GetProviderReq
 	if err != nil {
 		return nil, err
 	}
+	var skipped []string
+	if r.GetCheckKeys() {
+		if skipped, err = s.vault.Logins.SkippedKeys(ctx, a.Name); err != nil {
+			return nil, err
+		}
+	}
 	p := a.Provider
 	return &vaultpb.GetProviderReply{
 		Name: a.Name, Issuer: p.Issuer, ClientId: p.Audience, Scopes: p.Scopes, FactorAcr: p.FactorACR, Certificates: a.Certificates,
-		Relay: len(p.ClientSecret) > 0, RedirectUri: p.RedirectURI, Index: now.Applied(),
+		Relay: len(p.ClientSecret) > 0, RedirectUri: p.RedirectURI, Index: now.Applied(), Userinfo: p.Userinfo, SkippedKeys: skipped,
 	}, nil
 }
 
@@ -43,7 +49,7 @@ func (s loginsServer) Login(ctx context.Context, r *vaultpb.LoginRequest) (*vaul
 	default:
 		return nil, fmt.Errorf("%w: a SHA-256 hash has 32 bytes, not %d", control.ErrInvalid, len(given))
 	}
-	session, err := s.vault.Logins.Login(ctx, r.GetProvider(), r.GetJwt(), hash)
+	session, err := s.vault.Logins.LoginWith(ctx, r.GetProvider(), oidc.Tokens{JWT: r.GetJwt(), Access: r.GetAccessToken()}, hash)
 	reply := &vaultpb.LoginReply{Session: tokenToPB(session.Certificate), Index: session.Index, Warnings: session.Warnings}
 	if secret != "" {
 		reply.Token = warrant.FormatToken(session.Serial, secret, false)
@@ -139,6 +145,7 @@ func providerFromPB(p *vaultpb.Provider) *fsm.Provider {
 		Require: each(p.GetRequire(), labelFromPB), FactorAMR: p.GetFactorAmr(), FactorACR: p.GetFactorAcr(),
 		Parties: p.GetAuthorizedParties(), TrustEmail: p.GetTrustEmail(), RedirectURI: p.GetRedirectUri(),
 		JWKSURL: p.GetJwksUrl(), JWKS: append([]byte(nil), p.GetJwks()...),
+		Userinfo: p.GetUserinfo(),
 	}
 }
 
@@ -151,5 +158,6 @@ func providerToPB(p *fsm.Provider) *vaultpb.Provider {
 		Require: each(p.Require, labelToPB), FactorAmr: p.FactorAMR, FactorAcr: p.FactorACR,
 		AuthorizedParties: p.Parties, TrustEmail: p.TrustEmail, RedirectUri: p.RedirectURI, JwksUrl: p.JWKSURL, Jwks: string(p.JWKS),
 		HasClientSecret: len(p.ClientSecret) > 0, HasDiscoveryToken: len(p.DiscoveryToken) > 0,
+		Userinfo: p.Userinfo,
 	}
 }

@@ -248,15 +248,16 @@ func (v *visit) demand(action, whose string) error {
 
 // frame is what stands around every page.
 type frame struct {
-	Title   string
-	Section string // of the navigation
-	Live    bool   // the script loads it again every few seconds
-	Slower  uint64 // seconds that it waits longer between two loads
-	Problem string // with what was sent
-	Who     string
-	Local   bool
-	Page    any
-	status  int
+	Title    string
+	Section  string   // of the navigation
+	Live     bool     // the script loads it again every few seconds
+	Slower   uint64   // seconds that it waits longer between two loads
+	Problem  string   // with what was sent
+	Warnings []string // of the login, on the first page after it
+	Who      string
+	Local    bool
+	Page     any
+	status   int
 }
 
 // with has the frame tell of an error in a form.
@@ -270,6 +271,9 @@ func (f frame) with(err error) frame {
 func (v *visit) render(name string, f frame, data any) error {
 	var body bytes.Buffer
 	f.Who, f.Local, f.Page = v.session.Who, v.local != nil, data
+	if f.Who != "" && v.local == nil && v.read(v.r, warningsCookie, &f.Warnings) {
+		v.forget(warningsCookie)
+	}
 	if err := templates().ExecuteTemplate(&body, name+".html", f); err != nil {
 		return err
 	}

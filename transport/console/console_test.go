@@ -215,6 +215,32 @@ func TestAStrangerUsesUpNoLogins(t *testing.T) {
 	t.Error("every guess went to the provider")
 }
 
+func TestALoginAsksUserinfoAndShowsItsWarningsOnce(t *testing.T) {
+	c, p := transporttest.Start(t, "n1"), oidctest.Start(t)
+	settings := &vaultpb.Provider{Issuer: p.URL, Audience: oidctest.ClientID, GroupsClaim: "roles", Userinfo: true}
+	must(c.Client(nil).TrustAuthority(t.Context(), &vaultpb.TrustAuthorityRequest{Authority: &vaultpb.ForeignAuthority{
+		Name: "sso", Certificates: [][]byte{p.Certificate().Raw}, Provider: settings,
+	}}))
+	v, atProvider := visitorOf(t, c), *p.Client()
+	v.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	to := must(v.post("login/provider").last.Location())
+	v.CheckRedirect = nil
+	atProvider.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
+		if strings.HasSuffix(r.URL.Path, "/console/login/callback") {
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}
+	p.Allow(to.Query().Get("redirect_uri"))
+	form := must(atProvider.Get(to.String()))
+	_ = form.Body.Close()
+	back := must(atProvider.PostForm(p.URL+"/login/username",
+		url.Values{"id": {form.Request.URL.Query().Get("authRequestID")}, "username": {"kim"}, "password": {"secret"}}))
+	_ = back.Body.Close()
+	v.get("login/callback?"+must(back.Location()).RawQuery).says("did not send the claim roles", "!does not accept your JWT")
+	v.get("you").says("!did not send")
+}
+
 func TestALoginLeadsNowhereElse(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	for _, next := range []string{"//example.com", "https://example.com", "../api/v1/keys", `\example.com`, "keys?q=\r\nSet-Cookie: a=b"} {

@@ -28,6 +28,13 @@ type flow struct {
 	Hash                            []byte
 }
 
+const (
+	// warningsCookie carries the warnings of a login to the first page after it.
+	warningsCookie = "__Host-conclave-warnings"
+	// maxWarnings fit a cookie.
+	maxWarnings = 3
+)
+
 // rediscover is how long a provider's addresses are kept.
 const rediscover = 5 * time.Minute
 
@@ -135,7 +142,7 @@ func (v *visit) finish(f flow) (token string, _ error) {
 	if refused := v.get("error"); refused != "" {
 		return "", kind.New(kind.Unauthenticated, fmt.Sprintf("the provider says %.80s: %.200s", refused, v.get("error_description")), nil)
 	}
-	ctx, _, config, err := v.provider(f.Provider)
+	ctx, p, config, err := v.provider(f.Provider)
 	if err == nil {
 		err = v.mayCallOut()
 	}
@@ -154,6 +161,13 @@ func (v *visit) finish(f flow) (token string, _ error) {
 			"if the client has a secret, an administrator must give it to conclave provider add", nil)
 	}
 	jwt, _ := answer.Extra("id_token").(string)
-	reply, err := v.Login(v.ctx(), &vaultpb.LoginRequest{Provider: f.Provider, Jwt: jwt, SecretSha256: f.Hash})
+	request := &vaultpb.LoginRequest{Provider: f.Provider, Jwt: jwt, SecretSha256: f.Hash}
+	if p.GetUserinfo() {
+		request.AccessToken = answer.AccessToken
+	}
+	reply, err := v.Login(v.ctx(), request)
+	if warnings := reply.GetWarnings(); len(warnings) > 0 {
+		err = v.keep(warningsCookie, warnings[:min(len(warnings), maxWarnings)], loginLife)
+	}
 	return warrant.FormatToken(reply.GetSession().GetId(), f.Secret, false), err
 }

@@ -58,6 +58,7 @@ var sentinels = []struct {
 	{control.ErrDisk, kind.Limit},
 	{oidc.ErrProvider, kind.Unavailable}, // another node may reach it
 	{oidc.ErrRelay, kind.Unavailable},
+	{oidc.ErrUserinfo, kind.Unavailable},
 	{guard.ErrNoLease, kind.Unavailable},
 	{guard.ErrNotForwarded, kind.Unavailable},
 	{guard.ErrRulesChanged, kind.Unavailable},

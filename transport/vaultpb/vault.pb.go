@@ -16302,6 +16302,7 @@ type Provider struct {
 	DiscoveryToken    string   `protobuf:"bytes,16,opt,name=discovery_token,json=discoveryToken,proto3" json:"discovery_token,omitempty"`             // bearer token for discovery and the keys; stored encrypted, and never returned
 	HasClientSecret   bool     `protobuf:"varint,17,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`       // set by the cluster
 	HasDiscoveryToken bool     `protobuf:"varint,18,opt,name=has_discovery_token,json=hasDiscoveryToken,proto3" json:"has_discovery_token,omitempty"` // set by the cluster
+	Userinfo          bool     `protobuf:"varint,50,opt,name=userinfo,proto3" json:"userinfo,omitempty"`                                              // ask the provider's userinfo endpoint for claims that a token lacks
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -16462,9 +16463,17 @@ func (x *Provider) GetHasDiscoveryToken() bool {
 	return false
 }
 
+func (x *Provider) GetUserinfo() bool {
+	if x != nil {
+		return x.Userinfo
+	}
+	return false
+}
+
 type GetProviderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the only one
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                              // empty: the only one
+	CheckKeys     bool                   `protobuf:"varint,50,opt,name=check_keys,json=checkKeys,proto3" json:"check_keys,omitempty"` // read the provider's key set, and fill in skipped_keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16506,6 +16515,13 @@ func (x *GetProviderRequest) GetName() string {
 	return ""
 }
 
+func (x *GetProviderRequest) GetCheckKeys() bool {
+	if x != nil {
+		return x.CheckKeys
+	}
+	return false
+}
+
 type GetProviderReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -16515,8 +16531,10 @@ type GetProviderReply struct {
 	FactorAcr     []string               `protobuf:"bytes,5,rep,name=factor_acr,json=factorAcr,proto3" json:"factor_acr,omitempty"` // values to request when a second factor is needed
 	Certificates  [][]byte               `protobuf:"bytes,6,rep,name=certificates,proto3" json:"certificates,omitempty"`            // DER certificates that verify the provider's server; empty: the system's trust store
 	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
-	Relay         bool                   `protobuf:"varint,8,opt,name=relay,proto3" json:"relay,omitempty"`                               // the client has a secret: call RelayLogin instead of the provider's token and device endpoints
-	RedirectUri   string                 `protobuf:"bytes,9,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"` // as in Provider
+	Relay         bool                   `protobuf:"varint,8,opt,name=relay,proto3" json:"relay,omitempty"`                                // the client has a secret: call RelayLogin instead of the provider's token and device endpoints
+	RedirectUri   string                 `protobuf:"bytes,9,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`  // as in Provider
+	Userinfo      bool                   `protobuf:"varint,50,opt,name=userinfo,proto3" json:"userinfo,omitempty"`                         // pass the provider's access token to Login
+	SkippedKeys   []string               `protobuf:"bytes,51,rep,name=skipped_keys,json=skippedKeys,proto3" json:"skipped_keys,omitempty"` // with check_keys: each published key that cannot verify tokens, and why
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16614,6 +16632,20 @@ func (x *GetProviderReply) GetRedirectUri() string {
 	return ""
 }
 
+func (x *GetProviderReply) GetUserinfo() bool {
+	if x != nil {
+		return x.Userinfo
+	}
+	return false
+}
+
+func (x *GetProviderReply) GetSkippedKeys() []string {
+	if x != nil {
+		return x.SkippedKeys
+	}
+	return nil
+}
+
 type RelayLoginRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"` // empty: the only one
@@ -16670,7 +16702,7 @@ func (x *RelayLoginRequest) GetForm() string {
 
 type RelayLoginReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answer        string                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`    // the provider's JSON object, without access and refresh tokens
+	Answer        string                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`    // the provider's JSON object, without a refresh token; an access token is encrypted for Login, or omitted
 	Refused       bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // the answer is an error response (RFC 6749, section 5.2)
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -17015,6 +17047,7 @@ type LoginRequest struct {
 	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"` // empty: the only one
 	Jwt           string                 `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
 	SecretSha256  []byte                 `protobuf:"bytes,3,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"` // as in CreateTokenRequest; empty: the node generates the secret and returns the token
+	AccessToken   string                 `protobuf:"bytes,50,opt,name=access_token,json=accessToken,proto3" json:"access_token,omitempty"`   // issued together with jwt; used only if the provider has the setting userinfo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -17068,6 +17101,13 @@ func (x *LoginRequest) GetSecretSha256() []byte {
 		return x.SecretSha256
 	}
 	return nil
+}
+
+func (x *LoginRequest) GetAccessToken() string {
+	if x != nil {
+		return x.AccessToken
+	}
+	return ""
 }
 
 type ExchangeTokenRequest struct {
@@ -29671,7 +29711,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\tR\x04keys\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x83\x05\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9f\x05\n" +
 	"\bProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x16\n" +
@@ -29694,9 +29734,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rclient_secret\x18\x0f \x01(\tR\fclientSecret\x12'\n" +
 	"\x0fdiscovery_token\x18\x10 \x01(\tR\x0ediscoveryToken\x12*\n" +
 	"\x11has_client_secret\x18\x11 \x01(\bR\x0fhasClientSecret\x12.\n" +
-	"\x13has_discovery_token\x18\x12 \x01(\bR\x11hasDiscoveryToken\"(\n" +
+	"\x13has_discovery_token\x18\x12 \x01(\bR\x11hasDiscoveryToken\x12\x1a\n" +
+	"\buserinfo\x182 \x01(\bR\buserinfo\"G\n" +
 	"\x12GetProviderRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x85\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"check_keys\x182 \x01(\bR\tcheckKeys\"\xc4\x02\n" +
 	"\x10GetProviderReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x1b\n" +
@@ -29707,7 +29750,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fcertificates\x18\x06 \x03(\fR\fcertificates\x12\x14\n" +
 	"\x05index\x18\a \x01(\x04R\x05index\x12\x14\n" +
 	"\x05relay\x18\b \x01(\bR\x05relay\x12!\n" +
-	"\fredirect_uri\x18\t \x01(\tR\vredirectUri\"C\n" +
+	"\fredirect_uri\x18\t \x01(\tR\vredirectUri\x12\x1a\n" +
+	"\buserinfo\x182 \x01(\bR\buserinfo\x12!\n" +
+	"\fskipped_keys\x183 \x03(\tR\vskippedKeys\"C\n" +
 	"\x11RelayLoginRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x12\n" +
 	"\x04form\x18\x02 \x01(\tR\x04form\"Y\n" +
@@ -29741,11 +29786,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06domain\x18\x02 \x01(\tR\x06domain\x12\x1e\n" +
 	"\n" +
 	"credential\x18\x03 \x01(\tR\n" +
-	"credential\"a\n" +
+	"credential\"\x84\x01\n" +
 	"\fLoginRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x10\n" +
 	"\x03jwt\x18\x02 \x01(\tR\x03jwt\x12#\n" +
-	"\rsecret_sha256\x18\x03 \x01(\fR\fsecretSha256\"@\n" +
+	"\rsecret_sha256\x18\x03 \x01(\fR\fsecretSha256\x12!\n" +
+	"\faccess_token\x182 \x01(\tR\vaccessToken\"@\n" +
 	"\x14ExchangeTokenRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x01\n" +

@@ -120,8 +120,8 @@ func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 	case c["events"] != nil: // OpenID Connect Back-Channel Logout §2.4
 		return open, errors.New("it reports an event, such as a logout, and cannot be used to log in")
 	case open.Subject == "" || open.Name == "":
-		return open, fmt.Errorf("it lacks one of the claims %s and %s; the login may need to request a scope (conclave provider add --scope)",
-			p.SubjectClaim, p.IdentityClaim)
+		return open, fmt.Errorf("it lacks one of the claims %s and %s; the login may need to request a scope (conclave provider add --scope), "+
+			"or the node to ask for them (--userinfo)", p.SubjectClaim, p.IdentityClaim)
 	case strings.ContainsRune(open.Subject, utf8.RuneError): // the decoder writes that for every malformed one, so two people could be one
 		return open, fmt.Errorf("its claim %s has a malformed character", p.SubjectClaim)
 	}

@@ -4,7 +4,7 @@
 // ends no session, and a session is revoked like everything else: acknowledged means in force everywhere.
 //
 // A provider's client secret and discovery token are stored encrypted and used only by nodes. Programs that log a person in at a provider
-// with a client secret send their requests through Relay.
+// with a client secret send their requests through Relay. If the provider has the setting Userinfo, a login also asks that endpoint.
 //
 // It is the only package of the vault that calls a server outside the cluster: the addresses that an administrator has recorded, by HTTPS.
 //

@@ -21,7 +21,7 @@ var errPrivateKey = errors.New("the key set has a private or secret key; give on
 func ReadKeySet(file []byte) ([]byte, error) {
 	read := keysOfPEM
 	if file = bytes.TrimSpace(textfile.Text(file)); bytes.HasPrefix(file, []byte("{")) {
-		read = keysOfJSON
+		read = keysOfSet
 	}
 	keys, err := read(file)
 	if err != nil {
@@ -45,7 +45,8 @@ func ReadKeySet(file []byte) ([]byte, error) {
 	return json.Marshal(set)
 }
 
-func keysOfJSON(file []byte) ([]jose.JSONWebKey, error) {
+// keysOfJSON returns the keys of a JSON Web Key Set, or the one key that a file is.
+func keysOfJSON(file []byte) ([]json.RawMessage, error) {
 	var set struct {
 		Keys []json.RawMessage
 		Type string `json:"kty"`
@@ -54,15 +55,25 @@ func keysOfJSON(file []byte) ([]jose.JSONWebKey, error) {
 		return nil, fmt.Errorf("the key set cannot be read: %w", textfile.JSONError(err))
 	}
 	if set.Type != "" {
-		set.Keys = []json.RawMessage{file}
+		return []json.RawMessage{file}, nil
 	}
-	keys := make([]jose.JSONWebKey, len(set.Keys))
-	for i, raw := range set.Keys {
-		var use struct{ Use string }
-		if json.Unmarshal(raw, &use) == nil && use.Use == "enc" { // it may be of a kind that the library does not know
-			keys[i].Use = use.Use
-		} else if err := json.Unmarshal(raw, &keys[i]); err != nil {
-			return nil, fmt.Errorf("key %d of the key set cannot be read: %s", i+1, strings.TrimPrefix(err.Error(), "go-jose/go-jose: "))
+	return set.Keys, nil
+}
+
+func keysOfSet(file []byte) ([]jose.JSONWebKey, error) {
+	members, err := keysOfJSON(file)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]jose.JSONWebKey, len(members))
+	for i, raw := range members {
+		switch keys[i], err = readKey(raw); {
+		case errors.Is(err, errForEncryption):
+			keys[i].Use = "enc"
+		case errors.Is(err, errNotPublic):
+			return nil, errPrivateKey
+		case err != nil:
+			return nil, fmt.Errorf("key %d of the key set cannot be read: %w", i+1, err)
 		}
 	}
 	return keys, nil

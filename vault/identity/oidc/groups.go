@@ -29,6 +29,8 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 	}
 	if why := c.misspelt(claim); why != "" {
 		warnings = append(warnings, "your session has no groups, because "+why)
+	} else if missing {
+		warnings = append(warnings, missingGroups(a.Provider))
 	}
 	if unreadable > 0 {
 		const format = "your session omits %d of the values of the claim %s, because they are not names"
@@ -55,6 +57,16 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 		open.Omitted, open.Session.GroupsUnknown = uint32(omitted+unreadable), missing || unreadable > 0 && len(names) == 0
 	}
 	return warnings, nil
+}
+
+// missingGroups is the warning for a login without the groups claim. Many providers omit it for a user who is in no group.
+func missingGroups(p *fsm.Provider) string {
+	flags := "--scope or --userinfo"
+	if p.Userinfo {
+		flags = "--scope"
+	}
+	return fmt.Sprintf("your session has no groups, because the provider did not send the claim %s; if you are in a group, "+
+		"an administrator must have the provider send it, or pass %s to conclave provider add", p.GroupsClaim, flags)
 }
 
 // denied reports whether a deny names a group, in any case.

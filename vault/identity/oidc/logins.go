@@ -56,6 +56,7 @@ func (l *Logins) newKeySet(a *fsm.ForeignAuthority) (*keySet, error) {
 	set := &keySet{
 		issuer: p.Issuer, address: p.JWKSURL, fixed: len(p.JWKS) > 0, client: client, since: a.Since, now: l.plane.Elapsed,
 		turn: semaphore.NewWeighted(1), tried: l.plane.Elapsed() - askEvery, relay: relay{room: semaphore.NewWeighted(maxRelayed)},
+		log: l.plane.Logger,
 	}
 	if len(p.DiscoveryToken) > 0 {
 		set.bearer = func(ctx context.Context) ([]byte, error) {
@@ -63,7 +64,7 @@ func (l *Logins) newKeySet(a *fsm.ForeignAuthority) (*keySet, error) {
 		}
 	}
 	if set.fixed {
-		set.keys, err = keysOfJSON(p.JWKS)
+		set.keys, err = keysOfSet(p.JWKS)
 	}
 	return set, err
 }
@@ -105,18 +106,33 @@ type Session struct {
 	Warnings []string // for whoever has logged in
 }
 
-// Login verifies a provider's token and opens the session whose secret has a hash. policy.ErrUnauthenticated says why a token is
-// refused, and never quotes it.
+// Tokens are what a provider has issued for one login.
+type Tokens struct {
+	JWT    string
+	Access string // for the userinfo endpoint; optional. If the provider has a client secret, it is as Relay returned it.
+}
+
+// Login is LoginWith for a JWT alone.
 func (l *Logins) Login(ctx context.Context, provider, token string, secret [32]byte) (Session, error) {
+	return l.LoginWith(ctx, provider, Tokens{JWT: token}, secret)
+}
+
+// LoginWith verifies a provider's token and opens the session whose secret has a hash. policy.ErrUnauthenticated says why a token is
+// refused, and never quotes it.
+func (l *Logins) LoginWith(ctx context.Context, provider string, given Tokens, secret [32]byte) (Session, error) {
 	policy.Note(ctx, fsm.ActionOf(fsm.OpenSession{}))
-	if len(token) > maxToken {
+	if max(len(given.JWT), len(given.Access)) > maxToken {
 		return Session{}, fmt.Errorf("%w: a provider's token may have at most %d bytes", control.ErrInvalid, maxToken)
 	}
 	a, s, err := l.Provider(ctx, provider)
 	if err != nil {
 		return Session{}, err
 	}
-	said, signer, err := l.verify(ctx, s, a, token, secret)
+	said, signer, err := l.verify(ctx, s, a, given, secret)
+	if err != nil {
+		return Session{}, refusedToken(a, err)
+	}
+	unasked, err := l.addUserinfo(ctx, s, a, said, given)
 	if err != nil {
 		return Session{}, refusedToken(a, err)
 	}
@@ -142,11 +158,11 @@ func (l *Logins) Login(ctx context.Context, provider, token string, secret [32]b
 	if session == nil {
 		return Session{}, fmt.Errorf("%w: the session has already expired or was revoked", policy.ErrUnauthenticated)
 	}
-	return Session{*session, s.Applied(), append(warnings, said.advice(s, a, open, fsm.Who(session.Name))...)}, nil
+	return Session{*session, s.Applied(), slices.Concat(unasked, warnings, said.advice(s, a, open, fsm.Who(session.Name)))}, nil
 }
 
 func refusedToken(a *fsm.ForeignAuthority, err error) error {
-	if errors.Is(err, ErrProvider) {
+	if _, ours := errors.AsType[*undecryptable](err); ours || errors.Is(err, ErrProvider) || errors.Is(err, ErrUserinfo) {
 		return err
 	}
 	return fmt.Errorf("%w: the token of provider %s: %.400s", policy.ErrUnauthenticated, a.Name, strings.TrimPrefix(err.Error(), "oidc: "))
@@ -154,13 +170,13 @@ func refusedToken(a *fsm.ForeignAuthority, err error) error {
 
 // verify returns the claims of a token that is good for this login, and which of the provider's keys has signed it.
 func (l *Logins) verify(
-	ctx context.Context, s *fsm.State, a *fsm.ForeignAuthority, token string, secret [32]byte,
+	ctx context.Context, s *fsm.State, a *fsm.ForeignAuthority, given Tokens, secret [32]byte,
 ) (_ claims, signer fsm.Fingerprint, _ error) {
 	keys, err := l.keysOf(s, a)
 	if err != nil {
 		return nil, signer, err
 	}
-	payload, signer, err := keys.verify(ctx, token) // here, because go-oidc would hide that the provider is away
+	payload, signer, err := keys.verify(ctx, given.JWT) // here, because go-oidc would hide that the provider is away
 	if err != nil {
 		return nil, signer, err
 	}
@@ -168,12 +184,17 @@ func (l *Logins) verify(
 	for _, algorithm := range algorithms {
 		config.SupportedSigningAlgs = append(config.SupportedSigningAlgs, string(algorithm))
 	}
-	verified, err := oidc.NewVerifier(a.Provider.Issuer, signed(payload), config).Verify(ctx, token)
+	verified, err := oidc.NewVerifier(a.Provider.Issuer, signed(payload), config).Verify(ctx, given.JWT)
 	if err != nil {
 		return nil, signer, err
 	}
 	if strings.HasPrefix(verified.Nonce, noncePrefix) && verified.Nonce != Nonce(secret) {
 		return nil, signer, errors.New("it was issued for another login")
+	}
+	// An access token of another client could bring other claims of the same user. A relayed one is bound by its encryption.
+	direct := a.Provider.Userinfo && given.Access != "" && len(a.Provider.ClientSecret) == 0
+	if direct && verified.AccessTokenHash != "" && verified.VerifyAccessToken(given.Access) != nil {
+		return nil, signer, errors.New("it was issued with another access token, as its claim at_hash shows")
 	}
 	said, err := parseClaims(payload)
 	if said[fsm.ClusterClaim] == s.Cluster().ID { // else one person would be two, approve his own requests, and outlast his revocation

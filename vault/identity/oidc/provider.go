@@ -9,8 +9,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -82,6 +84,7 @@ type keySet struct {
 	fixed   bool                                  // the keys are the administrator's, and never fetched
 	bearer  func(context.Context) ([]byte, error) // the token to fetch with; nil: none
 	client  *http.Client
+	log     *slog.Logger
 	since   uint64               // of the rule that it was made for
 	now     func() time.Duration // a clock that nobody sets
 
@@ -90,6 +93,8 @@ type keySet struct {
 	fetched, tried time.Duration
 	failed         error // of the last try
 	triedEver      bool
+
+	skipped atomic.Pointer[[]skippedKey] // in the last answer
 
 	relay relay
 }
@@ -114,6 +119,11 @@ func (s *keySet) verify(ctx context.Context, token string) (payload []byte, sign
 				spki, err := x509.MarshalPKIXPublicKey(key.Key)
 				return payload, sha256.Sum256(spki), err
 			}
+		}
+	}
+	for _, key := range s.skippedKeys() {
+		if id == "" || key.id == "" || key.id == id {
+			return nil, signer, fmt.Errorf("it is not signed by any of the provider's keys that can be used; %s", key.text)
 		}
 	}
 	if s.fixed {
@@ -167,17 +177,13 @@ func (s *keySet) fetch(ctx context.Context) (keys []jose.JSONWebKey, err error) 
 	if err == nil && set.Keys == nil && s.address != "" {
 		err = fmt.Errorf("%s is not a JSON Web Key Set", s.address)
 	}
-	for _, raw := range set.Keys {
-		var key jose.JSONWebKey
-		if json.Unmarshal(raw, &key) == nil && key.IsPublic() && key.Use != "enc" { // one of an unknown kind must not hide the others
-			keys = append(keys, key)
-		}
-	}
-	if err == nil && len(keys) == 0 {
-		return []jose.JSONWebKey{}, nil // it has withdrawn all
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%w from %s: %.400s", ErrProvider, s.issuer, err.Error())
+	}
+	keys, skipped := signingKeys(set.Keys)
+	s.noteSkipped(skipped)
+	if len(keys) == 0 {
+		return []jose.JSONWebKey{}, nil // it has withdrawn all
 	}
 	return keys, nil
 }

@@ -119,8 +119,8 @@ func TestANestedClaimInAnotherNotationIsExplained(t *testing.T) {
 		if got := s.answers(token, ""); len(got.Session().Groups) != 0 || !strings.Contains(strings.Join(got.Warnings, "\n"), meant) {
 			t.Errorf("%s: groups %q, warnings %q", written, got.Session().Groups, got.Warnings)
 		}
-		if got := s.answers(said{"realm_access": said{}}, ""); len(got.Warnings) != 0 {
-			t.Errorf("%s: a person without groups is warned: %q", written, got.Warnings)
+		if got := s.answers(said{"realm_access": said{}}, ""); len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "did not send") {
+			t.Errorf("%s: a person without the claim is told %q", written, got.Warnings)
 		}
 		s.expect(s.trust(fsm.Provider{Require: []fsm.Label{{Name: written, Value: "web"}}}, oidc.Credentials{}), "")
 		s.answers(token, meant)
@@ -138,6 +138,9 @@ func TestAMissingGroupsClaim(t *testing.T) {
 		return s.node.Control.Known(policy.Principal{ID: id, Credential: session.Credential, Factors: policy.FactorToken})
 	}
 	without, empty := s.answers(nil, ""), s.answers(said{"groups": []string{}}, "")
+	if len(without.Warnings) != 1 || !strings.Contains(without.Warnings[0], "did not send the claim groups") || len(empty.Warnings) != 0 {
+		t.Errorf("without the claim: %q; with an empty one: %q", without.Warnings, empty.Warnings)
+	}
 	s.expect(known(without), "")
 	s.grant("@sso/interns", true)
 	const refusal = "a deny names a group of sso"

@@ -35,12 +35,13 @@ const (
 // relayable lists the parameters of each request that is relayed, by its grant type. All others would let anyone act as the client:
 // client_credentials, password, refresh_token, token exchange.
 var relayable = map[string]struct{ required, optional []string }{
-	"":          {optional: []string{"nonce", "max_age", "acr_values"}},
+	"":          {optional: []string{"nonce", "max_age", "acr_values", "code_challenge", "code_challenge_method"}},
 	codeGrant:   {required: []string{"grant_type", "code", "redirect_uri", "code_verifier"}},
-	deviceGrant: {required: []string{"grant_type", "device_code"}},
+	deviceGrant: {required: []string{"grant_type", "device_code"}, optional: []string{"code_verifier"}},
 }
 
 // passedOn are the members of an answer that the caller gets. Access and refresh tokens are for the client, which is the cluster.
+// See sealAccessToken for a provider with the setting Userinfo.
 var passedOn = []string{
 	"id_token", "error", "error_description",
 	"device_code", "user_code", "verification_uri", "verification_url", "verification_uri_complete", "expires_in", "interval",
@@ -61,6 +62,7 @@ type relay struct {
 type endpoints struct {
 	Token       string   `json:"token_endpoint"`
 	Device      string   `json:"device_authorization_endpoint"`
+	Userinfo    string   `json:"userinfo_endpoint"`
 	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
 
 	at    time.Duration
@@ -103,11 +105,17 @@ func (l *Logins) Relay(ctx context.Context, provider, form string) (Answer, erro
 		return Answer{}, fmt.Errorf("decrypting the client secret of provider %s: %w", a.Name, err)
 	}
 	defer clear(secret)
-	answer, err := set.send(ctx, request, a.Provider.Audience, string(secret))
+	said, err := set.send(ctx, request, a.Provider.Audience, string(secret))
 	if err != nil {
 		return Answer{}, fmt.Errorf("%w to %s: %.300s", ErrRelay, a.Provider.Issuer, err.Error())
 	}
-	return answer, nil
+	var access string
+	if a.Provider.Userinfo {
+		if access, err = l.sealAccessToken(ctx, a.Name, said); err != nil {
+			return Answer{}, fmt.Errorf("encrypting the access token of provider %s: %w", a.Name, err)
+		}
+	}
+	return said.answer(string(secret), access), nil
 }
 
 // relayedForm keeps what a login needs of a caller's form. The client and the scopes are the provider's settings.
@@ -141,33 +149,42 @@ func relayedForm(p *fsm.Provider, form string) (url.Values, error) {
 	return kept, nil
 }
 
-// send tries each style until the provider knows the client: discovery says what the provider supports, but a client may be
-// registered for only one of them.
-func (s *keySet) send(ctx context.Context, form url.Values, client, secret string) (Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
+// endpoints returns the provider's addresses, and discovers them if they are old.
+func (s *keySet) endpoints(ctx context.Context) (*endpoints, error) {
 	to := s.relay.found.Load()
 	if to == nil || s.now()-to.at > freshKeys {
 		to = &endpoints{at: s.now()}
 		if err := s.discover(ctx, to); err != nil {
-			return Answer{}, err
+			return nil, err
 		}
 		if !slices.Contains(to.AuthMethods, "client_secret_post") {
 			to.style.Store(int32(inHeader))
 		}
 		s.relay.found.Store(to)
 	}
+	return to, nil
+}
+
+// send tries each style until the provider knows the client: discovery says what the provider supports, but a client may be
+// registered for only one of them.
+func (s *keySet) send(ctx context.Context, form url.Values, client, secret string) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	to, err := s.endpoints(ctx)
+	if err != nil {
+		return response{}, err
+	}
 	address := to.Token
 	if !form.Has("grant_type") {
 		address = to.Device
 	}
 	if address == "" {
-		return Answer{JSON: `{"error":"unsupported_grant_type","error_description":"the provider has no such endpoint"}`, Refused: true}, nil
+		return refusedWith("unsupported_grant_type", "the provider has no such endpoint"), nil
 	}
 	usual := style(to.style.Load())
 	first, err := s.post(ctx, address, form, client, secret, usual)
 	if err != nil || !first.refusesClient() {
-		return first.answer(secret), err
+		return first, err
 	}
 	for other := range styles {
 		if other == usual || other == inHeaderUnescaped && url.QueryEscape(client+secret) == client+secret {
@@ -175,16 +192,24 @@ func (s *keySet) send(ctx context.Context, form url.Values, client, secret strin
 		}
 		if next, err := s.post(ctx, address, form, client, secret, other); err == nil && !next.refusesClient() {
 			to.style.Store(int32(other))
-			return next.answer(secret), nil
+			return next, nil
 		}
 	}
-	return first.answer(secret), nil
+	return first, nil
 }
 
 // response is what a token or device endpoint has said.
 type response struct {
 	status  int
 	members map[string]json.RawMessage
+}
+
+// refusedWith is an error response that the node gives in the provider's place.
+func refusedWith(code, description string) response {
+	r := response{http.StatusBadRequest, map[string]json.RawMessage{}}
+	r.members["error"], _ = json.Marshal(code) // a string always has an encoding
+	r.members["error_description"], _ = json.Marshal(description)
+	return r
 }
 
 func (s *keySet) post(ctx context.Context, address string, form url.Values, client, secret string, how style) (response, error) {
@@ -212,7 +237,12 @@ func (s *keySet) post(ctx context.Context, address string, form url.Values, clie
 	defer func() { _ = answer.Body.Close() }()
 	r := response{status: answer.StatusCode}
 	err = json.NewDecoder(answer.Body).Decode(&r.members)
-	switch {
+	// A failed poll is answered, and is no error: the caller would repeat it at once at other nodes, and then give the login up.
+	switch poll := form.Get("grant_type") == deviceGrant; {
+	case poll && r.status == http.StatusTooManyRequests:
+		return refusedWith("slow_down", "the provider limits the rate of requests"), nil
+	case poll && (r.status/100 == 5 || r.status == http.StatusRequestTimeout):
+		return refusedWith("temporarily_unavailable", fmt.Sprintf("the provider returned status %d", r.status)), nil
 	case r.status/100 == 4: // some providers refuse without a body
 		return r, nil
 	case r.status != http.StatusOK:
@@ -241,8 +271,11 @@ func RefusesClient(code string) bool {
 	return code == "invalid_client" || code == "unauthorized_client"
 }
 
-func (r response) answer(secret string) Answer {
+func (r response) answer(secret, sealedAccess string) Answer {
 	kept := map[string]json.RawMessage{}
+	if sealedAccess != "" {
+		kept["access_token"], _ = json.Marshal(sealedAccess) // a string always has an encoding
+	}
 	for _, name := range passedOn {
 		if value, has := r.members[name]; has {
 			kept[name] = value

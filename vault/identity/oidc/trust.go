@@ -65,6 +65,11 @@ func (l *Logins) Trust(
 	if err == nil && !set.fixed {
 		_, err = set.fetch(ctx)
 	}
+	if err == nil && p.Userinfo {
+		if _, err = set.userinfoEndpoint(ctx); err != nil {
+			err = fmt.Errorf("--userinfo: %w", err)
+		}
+	}
 	if err != nil {
 		return 0, fmt.Errorf("%w: node %s: %w", control.ErrInvalid, l.plane.Node, err)
 	}

@@ -73,10 +73,16 @@ func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) erro
 		return cli.BadArgument(err.Error(), "")
 	}
 	defer c.Close()
-	token, reply, err := c.NewSession(ctx, provider, func(secret [32]byte) (string, error) { return f.token(ctx, e, c, provider, secret) })
+	secret, hash := warrant.NewSecret()
+	issued, err := f.tokens(ctx, e, c, provider, hash)
 	if err != nil {
 		return err
 	}
+	reply, err := c.Login(ctx, &vaultpb.LoginRequest{Provider: provider, Jwt: issued.JWT, AccessToken: issued.Access, SecretSha256: hash[:]})
+	if err != nil {
+		return err
+	}
+	token := warrant.FormatToken(reply.GetSession().GetId(), secret, false)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
@@ -108,22 +114,22 @@ func (f loginFlags) noFactor() error {
 		map[string]string{kind.MetaTry: try})
 }
 
-// token is the provider's word for who logs in.
-func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, provider string, secret [32]byte) (string, error) {
+// tokens are the provider's word for who logs in.
+func (f loginFlags) tokens(ctx context.Context, e *cli.Env, c *client.Client, provider string, secret [32]byte) (oidc.Tokens, error) {
 	if f.jwt != "" {
 		jwt, err := e.ReadInput(f.jwt, 32<<10, "")
-		return strings.TrimSpace(string(textfile.Unmarked(jwt))), err
+		return oidc.Tokens{JWT: strings.TrimSpace(string(textfile.Unmarked(jwt)))}, err
 	}
 	p, err := c.GetProvider(ctx, &vaultpb.GetProviderRequest{Name: provider})
 	if err != nil {
-		return "", err
+		return oidc.Tokens{}, err
 	}
 	flow := loginFlow{
 		Issuer: p.GetIssuer(), ClientID: p.GetClientId(), Scopes: p.GetScopes(), Nonce: oidc.Nonce(secret),
 		Fresh: f.factor, ACR: p.GetFactorAcr(), Port: f.port, Say: e.Say,
 	}
 	if flow.Client, err = oidc.HTTPClient(p.GetCertificates()); err != nil {
-		return "", err
+		return oidc.Tokens{}, err
 	}
 	if p.GetRelay() {
 		flow.Client = oidc.ThroughCluster(flow.Client, func(ctx context.Context, form string) (oidc.Answer, error) {
@@ -133,11 +139,14 @@ func (f loginFlags) token(ctx context.Context, e *cli.Env, c *client.Client, pro
 	}
 	flow.Redirect, flow.Browser = p.GetRedirectUri(), f.browser
 	flow.Browse = func(address string) { browse(e.Getenv("BROWSER"), address) }
-	token, err := flow.Token(ctx)
+	issued, err := flow.Token(ctx)
+	if !p.GetUserinfo() { // the cluster has no use for it
+		issued.Access = ""
+	}
 	if errors.Is(err, errAway) {
 		err = kind.New(kind.Unavailable, err.Error(), map[string]string{kind.MetaTry: "again later, or with a certificate"})
 	}
-	return token, err
+	return issued, err
 }
 
 // browse starts a browser if it can. The person has been told the address anyway.

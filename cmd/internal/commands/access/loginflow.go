@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,8 +28,8 @@ var errAway = errors.New("the provider does not answer")
 
 // loginFlow is one login.
 //
-// It gets an ID token for the person at the terminal: by the device flow (RFC 8628), or by a browser on this machine (RFC 8252, with
-// PKCE). It knows nothing of the cluster, which verifies the token itself.
+// It gets an ID token for the person at the terminal: by the device flow (RFC 8628), or by a browser on this machine (RFC 8252), both
+// with PKCE. It knows nothing of the cluster, which verifies the token itself.
 type loginFlow struct {
 	Issuer, ClientID string
 	Scopes           []string
@@ -47,13 +48,13 @@ type loginFlow struct {
 	Redirect string
 }
 
-// Token runs the flow, and returns the ID token.
-func (f loginFlow) Token(ctx context.Context) (string, error) {
+// Token runs the flow, and returns the ID token and the access token.
+func (f loginFlow) Token(ctx context.Context) (none vaultoidc.Tokens, _ error) {
 	ctx, cancel := context.WithTimeout(oidc.ClientContext(ctx, f.Client), patience)
 	defer cancel()
 	provider, err := oidc.NewProvider(ctx, f.Issuer)
 	if err != nil {
-		return "", fmt.Errorf("%w: %s: %w", errAway, f.Issuer, err)
+		return none, fmt.Errorf("%w: %s: %w", errAway, f.Issuer, err)
 	}
 	config := &oauth2.Config{ClientID: f.ClientID, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, f.Scopes...)}
 	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a secret is added by the cluster, behind Client
@@ -74,13 +75,13 @@ func (f loginFlow) Token(ctx context.Context) (string, error) {
 			"--client-secret-file", err)
 	}
 	if err != nil {
-		return "", fmt.Errorf("logging in at %s: %w", f.Issuer, err)
+		return none, fmt.Errorf("logging in at %s: %w", f.Issuer, err)
 	}
 	id, _ := token.Extra("id_token").(string)
 	if id == "" {
-		return "", errors.New("the provider returned no ID token: its administrator has to allow the scope openid for this client")
+		return none, errors.New("the provider returned no ID token: its administrator has to allow the scope openid for this client")
 	}
-	return id, nil
+	return vaultoidc.Tokens{JWT: id, Access: token.AccessToken}, nil
 }
 
 // refusal is the provider's error response (RFC 6749 §5.2) in an error; empty if it has none.
@@ -96,7 +97,15 @@ func refusal(err error) (code, description string) {
 }
 
 func (f loginFlow) byDevice(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {
-	asked, err := config.DeviceAuth(ctx, options...)
+	// RFC 8628 has no PKCE, but a Keycloak client that demands it does so in this flow too.
+	verifier := oauth2.GenerateVerifier()
+	proof := []oauth2.AuthCodeOption{oauth2.VerifierOption(verifier)}
+	asked, err := config.DeviceAuth(ctx, append(slices.Clip(options), oauth2.S256ChallengeOption(verifier))...)
+	if code, _ := refusal(err); code == "invalid_request" { // a provider should ignore parameters that it does not know, but may not
+		if plain, again := config.DeviceAuth(ctx, options...); again == nil {
+			asked, proof, err = plain, nil, nil
+		}
+	}
 	if code, _ := refusal(err); vaultoidc.RefusesClient(code) && f.Redirect != "" {
 		f.Say("The provider refuses the device flow (%s), so the login needs a browser.", code)
 		return f.byBrowser(ctx, config, options)
@@ -105,7 +114,15 @@ func (f loginFlow) byDevice(ctx context.Context, config *oauth2.Config, options 
 		return nil, fmt.Errorf("%w; if this client may not use the device flow, try --browser", err)
 	}
 	f.Say("Open %s and enter the code %s", asked.VerificationURI, asked.UserCode)
-	return config.DeviceAccessToken(ctx, asked)
+	polls := &patientPolls{next: f.Client.Transport, say: f.Say}
+	token, err := config.DeviceAccessToken(oidc.ClientContext(ctx, &http.Client{Transport: polls}), asked, proof...)
+	switch expired := errors.Is(err, context.DeadlineExceeded); {
+	case expired && polls.failure != nil:
+		return nil, fmt.Errorf("%w (%w), and the code has expired", errAway, polls.failure)
+	case expired:
+		return nil, fmt.Errorf("the code was not confirmed in time: %w", err)
+	}
+	return token, err
 }
 
 func (f loginFlow) byBrowser(ctx context.Context, config *oauth2.Config, options []oauth2.AuthCodeOption) (*oauth2.Token, error) {

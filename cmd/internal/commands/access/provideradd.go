@@ -3,6 +3,7 @@ package access
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"strings"
 
@@ -44,6 +45,7 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 				req.Authority.Name, req.RequestId = args[0], e.Flags.RequestID
 				if err = e.Show(c.TrustAuthority(cmd.Context(), req)); err == nil {
 					warnOfThieves(cmd.Context(), e, c, args[0])
+					warnOfSkippedKeys(cmd.Context(), e, c, args[0])
 				}
 				return err
 			})(cmd, args)
@@ -66,6 +68,7 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` that names the user in grants and logs (sub if omitted)")
 	s.BoolVar(&p.TrustEmail, "trust-email", false, "accept an email address as the identity from tokens that lack email_verified")
 	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` that lists the user's groups")
+	s.BoolVar(&p.Userinfo, "userinfo", false, "ask the provider's userinfo endpoint for claims that the ID token lacks")
 	listflag.LinesVar(s, &f.require, "require", "`claim=value` that every token must have; repeatable")
 	listflag.Var(s, &p.FactorAmr, "factor-amr", "amr values that indicate a second factor (mfa if this flag and --factor-acr are omitted)")
 	listflag.Var(s, &p.FactorAcr, "factor-acr", "acr values that indicate a second factor")
@@ -78,6 +81,17 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 	c.MarkFlagsMutuallyExclusive("jwks-file", "discovery-token-file")
 	_ = c.RegisterFlagCompletionFunc("preset", cobra.FixedCompletions(presetNames(), cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return c
+}
+
+// warnOfSkippedKeys names the keys that the provider publishes and that the nodes cannot use.
+func warnOfSkippedKeys(ctx context.Context, e *cli.Env, c *client.Client, provider string) {
+	reply, err := c.GetProvider(ctx, &vaultpb.GetProviderRequest{Name: provider, CheckKeys: true})
+	if err != nil { // the provider is added all the same
+		e.Say("warning: could not check the keys of %s: %v", provider, err)
+	}
+	for _, skipped := range reply.GetSkippedKeys() {
+		e.Say("warning: the provider's %s", skipped)
+	}
 }
 
 // fill reads the files that the flags name, and applies the preset.
@@ -103,6 +117,9 @@ func (f providerFlags) fill(e *cli.Env, a *vaultpb.ForeignAuthority, given func(
 		set, err := oidc.ReadKeySet(file) // here, so that a private key does not leave this machine
 		if err != nil {
 			return cli.BadArgument(f.jwks+": "+err.Error(), "")
+		}
+		for _, skipped := range oidc.SkippedInFile(file) {
+			e.Say("warning: %s: %s", f.jwks, skipped)
 		}
 		p.Jwks = string(set)
 	}

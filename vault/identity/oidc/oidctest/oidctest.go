@@ -73,6 +73,9 @@ func (p *Provider) Rotate() {
 	p.store.key.Store(&key{rand.Text(), private})
 }
 
+// Allow registers one more redirect URI for the client.
+func (p *Provider) Allow(redirect string) { p.store.redirect.Store(&redirect) }
+
 // SigningKey is the present one.
 func (p *Provider) SigningKey() *rsa.PrivateKey { return p.store.key.Load().private }
 
@@ -128,7 +131,8 @@ func (people) ExampleClientID() string                { return "service" }
 // store is the example's, with a key that can change, groups, and a client that has both flows.
 type store struct {
 	*storage.Storage
-	key atomic.Pointer[key]
+	key      atomic.Pointer[key]
+	redirect atomic.Pointer[string]
 }
 
 func (s *store) SigningKey(context.Context) (op.SigningKey, error) { return s.key.Load(), nil }
@@ -136,7 +140,7 @@ func (s *store) KeySet(context.Context) ([]op.Key, error)          { return []op
 
 func (s *store) GetClientByClientID(ctx context.Context, id string) (op.Client, error) {
 	c, err := s.Storage.GetClientByClientID(ctx, id)
-	return client{c}, err
+	return client{c, s.redirect.Load()}, err
 }
 
 func (s *store) SetUserinfoFromRequest(ctx context.Context, info *oidc.UserInfo, token op.IDTokenRequest, scopes []string) error {
@@ -144,7 +148,17 @@ func (s *store) SetUserinfoFromRequest(ctx context.Context, info *oidc.UserInfo,
 	return s.Storage.SetUserinfoFromRequest(ctx, info, token, scopes)
 }
 
-type client struct{ op.Client }
+type client struct {
+	op.Client
+	redirect *string
+}
+
+func (c client) RedirectURIs() []string {
+	if c.redirect == nil {
+		return c.Client.RedirectURIs()
+	}
+	return append([]string{*c.redirect}, c.Client.RedirectURIs()...)
+}
 
 func (client) IDTokenUserinfoClaimsAssertion() bool { return true }
 func (client) GrantTypes() []oidc.GrantType {
