@@ -163,7 +163,12 @@ func (c TrustAuthority) apply(x *execution) error {
 	}
 	name := ActorOf(x.state.cluster.ID, RoleForeign, a.Name)
 	had, known := x.state.identities.Get(name)
+	rebinds := known && had.Issuer != a.issuer() && x.state.FeatureLevel() >= bindByNameLevel && before.CanBindByName(a)
 	switch {
+	case rebinds:
+		if err := before.checkBindByName(x.state); err != nil {
+			return err
+		}
 	case known && had.Issuer != a.issuer():
 		return refuse(CodeExists, "the name %s belongs to another issuer (%s), and grants and logs identify its users by it: choose another name",
 			a.Name, had.Issuer)
@@ -176,6 +181,9 @@ func (c TrustAuthority) apply(x *execution) error {
 	}
 	if !known {
 		x.state.identities.Set(name, &Identity{ID: name, Since: x.index, Issuer: a.issuer()})
+	}
+	if rebinds {
+		a.bindByName(x, *had)
 	}
 	x.restrict(foreignSubject(a.Name))
 	a.Since, a.Denied, a.By, a.With, a.Outdated = x.index, nil, x.entry.Actor, x.entry.Credential.Serial, false
@@ -194,6 +202,9 @@ func (c TrustAuthority) apply(x *execution) error {
 	told := Event{Subject: foreignSubject(a.Name), SubjectID: a.Name, From: from, To: a.Match, Reason: c.Reason, Detail: "identity=" + a.Identity + " groups=" + joined(a.Groups)}
 	if p := a.Provider; p != nil {
 		told.To, told.Detail = p.Issuer, fmt.Sprintf("audience=%s identity=%s groups=%s", p.Audience, p.IdentityClaim, p.GroupsClaim)+p.detail()
+	}
+	if rebinds {
+		told.Detail += fmt.Sprintf(" subject=%s subject_was=%s", a.Provider.SubjectClaim, before.Provider.SubjectClaim)
 	}
 	told.Detail += fmt.Sprintf(" max_life=%s certificates=%s", a.MaxLife, joined(sums))
 	x.emit(told)

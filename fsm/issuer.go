@@ -129,6 +129,9 @@ type Template struct {
 	Life      time.Duration `cbor:"7,keyasint,omitempty"` // for whoever does not say
 	MaxLife   time.Duration `cbor:"8,keyasint,omitempty"`
 	Revision  uint64        `cbor:"9,keyasint,omitempty"` // index of the last change; the cluster sets it
+
+	// KeyType is the algorithm of the key that Vault's issue endpoint generates. It does not limit the keys of other requests.
+	KeyType string `cbor:"40,keyasint,omitempty" level:"3"`
 }
 
 // TemplateContext is the name under which grants of key.issue see the template: --context template=web.
@@ -167,7 +170,7 @@ func (t Template) valid() error {
 	if len(strings.Join(texts, "")) > maxNamesSize {
 		return invalid("a template may have at most %d bytes of text: split it into two", maxNamesSize)
 	}
-	return validTexts("a part of a template", texts)
+	return validTexts("a part of a template", append(texts, t.KeyType))
 }
 
 func validTexts(what string, all []string) error {
@@ -181,7 +184,12 @@ func validTexts(what string, all []string) error {
 
 // told is the template in the lifecycle log.
 func (t Template) told() string {
-	return fmt.Sprintf("names=%q usages=%q fixed=%q policies=%q wildcards=%t life=%s max_life=%s", t.Names, t.Usages, t.Fixed, t.Policies, t.Wildcards, t.Life, t.MaxLife)
+	text := fmt.Sprintf("names=%q usages=%q fixed=%q policies=%q wildcards=%t life=%s max_life=%s",
+		t.Names, t.Usages, t.Fixed, t.Policies, t.Wildcards, t.Life, t.MaxLife)
+	if t.KeyType != "" {
+		text += " key_type=" + Quoted(t.KeyType)
+	}
+	return text
 }
 
 // Issuers answers what keys issue, and what they have issued. What its methods return must not be modified.

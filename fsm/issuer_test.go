@@ -430,3 +430,13 @@ func TestAnAuthorityChangesWithTheFactorOfItsClass(t *testing.T) {
 		s.by(ada, fsm.CodeOK, c)
 	}
 }
+
+func TestATemplatesKeyTypeIsAChange(t *testing.T) {
+	s := clusterAtLevel2(t).withAuthority()
+	rsa := changed(webTemplate("dns:*.example.com"), func(c *fsm.SetTemplate) { c.Template.KeyType = "rsa-2048" })
+	s.turnsDown(rsa, fsm.CodeUnsupported, "feature level 3")
+	s.raiseTo(3)
+	if _, events := s.apply(rsa); len(events) == 0 || !strings.HasSuffix(events[0].To, " key_type=rsa-2048") {
+		t.Errorf("the log says %v", events)
+	}
+}

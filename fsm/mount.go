@@ -3,12 +3,23 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 )
 
 // MaxMounts bounds the recorded mounts, disabled ones included.
 const MaxMounts = 10_000
+
+// maxMountSettings bounds the bytes of a mount's options and settings together, so that a page of mounts fits a message.
+const maxMountSettings = 2 << 10
+
+// The options of a mount that have an effect. Vault's API creates keys by them, with the rights of whoever asks for the key.
+const (
+	MountExportable = "exportable" // true or false
+	MountClass      = "class"
+)
 
 // Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. A folder without one works with the zero
 // settings. It gives and takes no right, and no other protocol reads it.
@@ -21,6 +32,44 @@ type Mount struct {
 	// DefaultLease and MaxLease are only read back: the transit engine makes no leases.
 	DefaultLease time.Duration `cbor:"6,keyasint,omitempty" level:"2"`
 	MaxLease     time.Duration `cbor:"7,keyasint,omitempty" level:"2"`
+
+	Options  []Label `cbor:"40,keyasint,omitempty" level:"3"` // Vault's options, sorted by name
+	Settings []Label `cbor:"41,keyasint,omitempty" level:"3"` // Vault's other settings, which are only read back; a list repeats its name
+}
+
+// Option returns the value of an option, or "". The receiver may be nil.
+func (m *Mount) Option(name string) string {
+	if m != nil {
+		if i := slices.IndexFunc(m.Options, func(l Label) bool { return l.Name == name }); i >= 0 {
+			return m.Options[i].Value
+		}
+	}
+	return ""
+}
+
+// EffectiveOptions lists the options that have an effect.
+func (m *Mount) EffectiveOptions() []Label {
+	return slices.DeleteFunc(slices.Clone(m.Options), func(l Label) bool { return l.Name != MountExportable && l.Name != MountClass })
+}
+
+// checkSettings accepts a class that was deleted after the mount got it, so that such a mount can still be disabled.
+func (m *Mount) checkSettings(s *State) error {
+	size := 0
+	for _, l := range slices.Concat(m.Options, m.Settings) {
+		if err := validTexts("a setting of the mount", []string{l.Name, l.Value}); err != nil {
+			return err
+		}
+		size += len(l.Name) + len(l.Value) + 1
+	}
+	switch class := m.Option(MountClass); {
+	case size > maxMountSettings:
+		return invalid("the options and settings of a mount may have at most %d bytes in total", maxMountSettings)
+	case !slices.Contains([]string{"", "true", "false"}, m.Option(MountExportable)):
+		return invalid("the mount's option exportable must be true or false")
+	case class != s.Mount(m.Folder).Option(MountClass) && class != "" && s.Classes().Record(class) == nil:
+		return invalid("the mount's option class names %q, which does not exist; see conclave class list", clip(class))
+	}
+	return nil
 }
 
 // Scope is the part of the catalog that the mount stands for.
@@ -53,7 +102,7 @@ func (c SetMount) grows(s *State) bool { return s.Mount(c.Mount.Folder) == nil }
 
 func (c SetMount) apply(x *execution) error {
 	m, was := c.Mount, x.state.Mount(c.Mount.Folder)
-	if err := cmp.Or(ValidKeyName(m.Path), validText("the description", m.Description, MaxDescription)); err != nil {
+	if err := cmp.Or(ValidKeyName(m.Path), validText("the description", m.Description, MaxDescription), m.checkSettings(x.state)); err != nil {
 		return err
 	}
 	switch {
@@ -63,13 +112,17 @@ func (c SetMount) apply(x *execution) error {
 		return invalid("the default lease of a mount is between zero and its maximum lease")
 	case was == nil && x.state.mounts.Len() >= MaxMounts:
 		return refuse(CodeLimit, "%d mounts are recorded, which is the limit; a mount also works without being enabled", MaxMounts)
-	case was != nil && *was == m:
+	case was != nil && reflect.DeepEqual(*was, m):
 		return nil
 	}
 	if err := x.restrictAll(); err != nil { // each node reads mounts from its own state, so the answer waits for all of them
 		return err
 	}
 	x.state.mounts.Set(m.Folder, &m)
-	x.emit(Event{Subject: "mount/" + m.Path, Detail: fmt.Sprintf("disabled=%t disable_upsert=%t", m.Disabled, m.NoUpsert)})
+	detail := fmt.Sprintf("disabled=%t disable_upsert=%t", m.Disabled, m.NoUpsert)
+	for _, option := range m.EffectiveOptions() {
+		detail += " " + option.Name + "=" + Quoted(option.Value)
+	}
+	x.emit(Event{Subject: "mount/" + m.Path, Detail: detail})
 	return nil
 }

@@ -16,6 +16,8 @@ import (
 const (
 	// MaxSessionLife is short because the cluster does not hear whom a provider has dismissed.
 	MaxSessionLife = 24 * time.Hour
+	// MaxSessionRenewal bounds Provider.RenewableFor, as MaxForeignLife bounds the word of an external CA.
+	MaxSessionRenewal = MaxForeignLife
 	// MaxSessionGroups of one session: each decision looks through them.
 	MaxSessionGroups = 256
 
@@ -39,7 +41,7 @@ type Provider struct {
 	Scopes   []string `cbor:"3,keyasint,omitempty"` // that a login asks for beside openid
 
 	// Claims are named by paths with slashes between, such as kubernetes.io/serviceaccount/uid.
-	SubjectClaim  string  `cbor:"4,keyasint,omitempty"` // that is never given to another person; it never changes
+	SubjectClaim  string  `cbor:"4,keyasint,omitempty"` // that is never given to another person; see bindByName
 	IdentityClaim string  `cbor:"5,keyasint,omitempty"` // by which grants and logs call him
 	GroupsClaim   string  `cbor:"6,keyasint,omitempty"`
 	Require       []Label `cbor:"7,keyasint,omitempty"` // claims that must have these values, sorted
@@ -65,6 +67,8 @@ type Provider struct {
 
 	// Userinfo has the node ask the provider's userinfo endpoint for claims that a token lacks.
 	Userinfo bool `cbor:"50,keyasint,omitempty" level:"3"`
+	// RenewableFor is how long after its login a session can be renewed, each time by MaxLife. Zero: it cannot.
+	RenewableFor time.Duration `cbor:"40,keyasint,omitempty" level:"3"`
 }
 
 // detail tells the log of the settings of feature level 2 that decide whose tokens count.
@@ -83,6 +87,9 @@ func (p *Provider) detail() (text string) {
 	}
 	if len(p.JWKS) > 0 {
 		text += fmt.Sprintf(" jwks=sha256:%x", sha256.Sum256(p.JWKS))
+	}
+	if p.RenewableFor != 0 {
+		text += " renewable_for=" + p.RenewableFor.String()
 	}
 	return text
 }
@@ -105,6 +112,10 @@ func (p *Provider) check(life time.Duration) error {
 	if life < time.Minute || life > MaxSessionLife {
 		return invalid("a session must last one minute to %s, not %s, because the cluster does not see when the provider disables a user",
 			MaxSessionLife, life)
+	}
+	if p.RenewableFor != 0 && (p.RenewableFor <= life || p.RenewableFor > MaxSessionRenewal) {
+		return invalid("the limit for renewing a session must be longer than the session's lifetime (%s) and at most 31 days, not %s",
+			life, p.RenewableFor)
 	}
 	if len(p.JWKS) > 0 && (p.JWKSURL != "" || len(p.DiscoveryToken) > 0) {
 		return invalid("a provider with a fixed key set fetches no keys, so it cannot have an address or a token for that")
@@ -147,6 +158,10 @@ func (c Certificate) Session() Session {
 type person struct {
 	Subject string `cbor:"1,keyasint,omitempty"` // the provider's name, and the hash of the claim
 	ID      Actor  `cbor:"2,keyasint,omitempty"`
+}
+
+func subjectKey(provider, claim string) string {
+	return fmt.Sprintf("%s/%x", provider, sha256.Sum256([]byte(claim)))
 }
 
 // OpenSession is a node's word that it has verified a provider's token. The caller has made the secret of the session.
@@ -216,14 +231,19 @@ func (c OpenSession) apply(x *execution) error {
 	}
 	c.remember(x, who)
 	end := x.state.now.Add(a.MaxLife)
+	limit := x.state.now.Add(max(a.MaxLife, a.Provider.RenewableFor))
 	c.Session.FactorUntil = min(c.Session.FactorUntil, x.state.now.Add(FactorLife))
 	session := Certificate{
-		Credential: Credential{Serial: c.Serial(), Key: c.Key, NotAfter: end}, Role: RoleForeign, Name: who.ID.Name(), NotBefore: x.state.now, IssuedAt: x.index, By: who.ID,
+		Credential: Credential{Serial: c.Serial(), Key: c.Key, NotAfter: limit},
+		Role:       RoleForeign, Name: who.ID.Name(), NotBefore: x.state.now, IssuedAt: x.index, By: who.ID,
 		Token: &Token{Terms: warrant.Terms{TTL: a.MaxLife}, Expires: end, Session: c.Session},
 	}
 	x.state.certificates.Set(session.Serial, &session)
 	detail := fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s",
 		Quoted(session.Name), c.Subject, quotedList(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end)
+	if limit != end {
+		detail += fmt.Sprintf(" renewable_until=%s", limit)
+	}
 	if c.Omitted > 0 {
 		detail += fmt.Sprintf(" omitted_groups=%d", c.Omitted)
 	}
@@ -327,7 +347,7 @@ func (c OpenSession) check(s *State) error {
 
 // person finds who logs in. A newcomer whose name was somebody else's is NAME~2, and has none of that one's rights.
 func (c OpenSession) person(s *State) (_ person, known bool) {
-	subject := fmt.Sprintf("%s/%x", c.Provider, sha256.Sum256([]byte(c.Subject)))
+	subject := subjectKey(c.Provider, c.Subject)
 	if p, known := s.people.Get(subject); known {
 		return *p, true
 	}
@@ -347,7 +367,7 @@ func (c OpenSession) makeRoom(x *execution, id Actor, known bool) error {
 	for _, t := range x.state.certificates.Values() {
 		switch {
 		case t.Role != RoleForeign:
-		case x.state.now.After(t.NotAfter):
+		case x.state.now.After(t.End()):
 			forgotten = append(forgotten, t.Serial)
 		case t.Session().ShutOut || x.state.Compromises().Stolen(t.Session().Signer):
 			shutOut = append(shutOut, t.Serial)

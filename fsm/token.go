@@ -112,7 +112,8 @@ func (c RenewToken) apply(x *execution) error {
 		return err
 	}
 	by, _ := x.state.Certificate(x.entry.Credential)
-	if token.RevokedAt != 0 || x.state.now.After(token.NotAfter) || !token.valid(x.state.now) && !by.administers(x.state.now) {
+	revivable := by.administers(x.state.now) && token.Role != RoleForeign // an expired session may have missed a denial
+	if token.RevokedAt != 0 || x.state.now.After(token.NotAfter) || !token.valid(x.state.now) && !revivable {
 		return refuse(CodeDenied, "token %s was revoked or has expired; an administrator with a certificate can renew an expired token, or "+
 			"create another: conclave token create", token.Serial)
 	}

@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -114,7 +115,7 @@ func TestMounts(t *testing.T) {
 	if err := s.m.Restore(bytes.NewReader(snapshot(t, s.m.State()))); err != nil {
 		t.Fatal(err)
 	}
-	if all := s.m.State().Mounts(); len(all) != 2 || *all[1] != shop {
+	if all := s.m.State().Mounts(); len(all) != 2 || !reflect.DeepEqual(*all[1], shop) {
 		t.Errorf("after a snapshot the mounts are %v", all)
 	}
 }
@@ -173,4 +174,33 @@ func TestLimitOfChildTokens(t *testing.T) {
 	}
 	s.add(more...)
 	s.exchange(parent, "one too many", fsm.CodeLimit)
+}
+
+func TestAMountsOptions(t *testing.T) {
+	s := clusterAtLevel2(t)
+	with := func(name, value string) fsm.SetMount {
+		return fsm.SetMount{Mount: fsm.Mount{Folder: "shop", Path: "shop", Options: []fsm.Label{{Name: name, Value: value}}}}
+	}
+	s.turnsDown(with("class", "low"), fsm.CodeUnsupported, "feature level 3")
+	s.raiseTo(3)
+	s.turnsDown(with("class", "none"), fsm.CodeInvalid, "does not exist")
+	s.turnsDown(with("exportable", "yes"), fsm.CodeInvalid, "true or false")
+	s.turnsDown(with("team", "a\nb"), fsm.CodeInvalid, "control characters")
+	large := with("team", "shop")
+	large.Mount.Settings = slices.Repeat([]fsm.Label{{Name: "allowed_response_headers", Value: "X-Team"}}, 100)
+	s.turnsDown(large, fsm.CodeInvalid, "in total")
+	for name, logged := range map[string]bool{"exportable": true, "team": false} {
+		if _, events := s.apply(with(name, "true")); len(events) == 0 || strings.Contains(events[0].Detail, name+"=true") != logged {
+			t.Errorf("for the option %s, the log says %v", name, events)
+		}
+	}
+
+	class, _ := s.m.State().Classes().Get(fsm.ClassStandard)
+	class.Name = "manual"
+	s.must(fsm.CreateClass{Class: class})
+	orphan := with("class", "manual")
+	s.must(orphan)
+	s.must(fsm.DeleteClass{Name: "manual"})
+	orphan.Mount.Disabled = true
+	s.must(orphan)
 }

@@ -21,7 +21,7 @@ func (ks *Keys) Mount(ctx context.Context, c policy.Principal, folder string) (*
 	return m, s.Applied(), nil
 }
 
-// MountSwitches returns the part of a folder's record that decides whether a request of Vault's API is routed, or nil. Every such
+// MountSwitches returns the part of a folder's record that decides how a request of Vault's API is handled, or nil. Every such
 // request asks this, also for keys whose class works without a quorum, so it reads this node's state with or without a lease.
 // A change of a mount is acknowledged only when every serving node has it.
 func (ks *Keys) MountSwitches(ctx context.Context, c policy.Principal, folder string) (*fsm.Mount, uint64, error) {
@@ -36,7 +36,7 @@ func switchesOf(m *fsm.Mount) *fsm.Mount {
 	if m == nil {
 		return nil
 	}
-	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert}
+	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: m.EffectiveOptions()}
 }
 
 // Mounts lists a page of the records whose paths begin with prefix, as far as the caller has rights in their folders. The page token

@@ -19,7 +19,12 @@ import (
 // GetIssuer implements vaultpb.IssuersServer.
 func (s issuersServer) GetIssuer(ctx context.Context, r *vaultpb.GetIssuerRequest) (*vaultpb.IssuerReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuerReply, error) {
-		return issuerReply(s.vault.Issuers.Get(ctx, c, fsm.KeyName(r.GetName())))
+		i, err := s.vault.Issuers.Get(ctx, c, fsm.KeyName(r.GetName()))
+		if err != nil || !r.GetTemplatesOnly() {
+			return issuerReply(i, err)
+		}
+		pb := &vaultpb.Issuer{Name: string(i.Key), Issues: string(i.Record.Issues), Templates: each(i.Templates, templateToPB)}
+		return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 	})
 }
 
@@ -207,14 +212,14 @@ func chainToPB(c fsm.Chain) *vaultpb.IssuerCertificate {
 func templateToPB(t fsm.Template) *vaultpb.Template {
 	return &vaultpb.Template{
 		Name: t.Name, Names: t.Names, Usages: t.Usages, Fixed: each(t.Fixed, labelToPB), Policies: t.Policies, Wildcards: t.Wildcards,
-		Life: period(t.Life), MaxLife: period(t.MaxLife), Revision: t.Revision,
+		Life: period(t.Life), MaxLife: period(t.MaxLife), Revision: t.Revision, KeyType: t.KeyType,
 	}
 }
 
 func templateFromPB(t *vaultpb.Template) fsm.Template {
 	return fsm.Template{
 		Name: t.GetName(), Names: t.GetNames(), Usages: t.GetUsages(), Fixed: each(t.GetFixed(), labelFromPB), Policies: t.GetPolicies(), Wildcards: t.GetWildcards(),
-		Life: duration(t.GetLife()), MaxLife: duration(t.GetMaxLife()),
+		Life: duration(t.GetLife()), MaxLife: duration(t.GetMaxLife()), KeyType: t.GetKeyType(),
 	}
 }
 

@@ -145,7 +145,8 @@ func providerFromPB(p *vaultpb.Provider) *fsm.Provider {
 		Require: each(p.GetRequire(), labelFromPB), FactorAMR: p.GetFactorAmr(), FactorACR: p.GetFactorAcr(),
 		Parties: p.GetAuthorizedParties(), TrustEmail: p.GetTrustEmail(), RedirectURI: p.GetRedirectUri(),
 		JWKSURL: p.GetJwksUrl(), JWKS: append([]byte(nil), p.GetJwks()...),
-		Userinfo: p.GetUserinfo(),
+		Userinfo:     p.GetUserinfo(),
+		RenewableFor: duration(p.GetRenewableFor()),
 	}
 }
 
@@ -158,6 +159,7 @@ func providerToPB(p *fsm.Provider) *vaultpb.Provider {
 		Require: each(p.Require, labelToPB), FactorAmr: p.FactorAMR, FactorAcr: p.FactorACR,
 		AuthorizedParties: p.Parties, TrustEmail: p.TrustEmail, RedirectUri: p.RedirectURI, JwksUrl: p.JWKSURL, Jwks: string(p.JWKS),
 		HasClientSecret: len(p.ClientSecret) > 0, HasDiscoveryToken: len(p.DiscoveryToken) > 0,
-		Userinfo: p.Userinfo,
+		Userinfo:     p.Userinfo,
+		RenewableFor: period(p.RenewableFor),
 	}
 }

@@ -37,6 +37,7 @@ func mountFromPB(m *vaultpb.Mount) fsm.Mount {
 	return fsm.Mount{
 		Folder: m.GetFolder(), Path: m.GetPath(), Description: m.GetDescription(), Disabled: m.GetDisabled(), NoUpsert: m.GetNoUpsert(),
 		DefaultLease: duration(m.GetDefaultLease()), MaxLease: duration(m.GetMaxLease()),
+		Options: each(m.GetOptions(), labelFromPB), Settings: each(m.GetSettings(), labelFromPB),
 	}
 }
 
@@ -47,5 +48,6 @@ func mountToPB(m *fsm.Mount) *vaultpb.Mount {
 	return &vaultpb.Mount{
 		Folder: m.Folder, Path: m.Path, Description: m.Description, Disabled: m.Disabled, NoUpsert: m.NoUpsert,
 		DefaultLease: period(m.DefaultLease), MaxLease: period(m.MaxLease),
+		Options: each(m.Options, labelToPB), Settings: each(m.Settings, labelToPB),
 	}
 }

@@ -2673,14 +2673,17 @@ func (x *ObjectFolderReply) GetIndex() uint64 {
 
 // Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. No other protocol reads it.
 type Mount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Folder        string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"` // empty: the keys outside every folder
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`     // as it is listed: the folder, which may be followed by /transit
-	Description   string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	Disabled      bool                   `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`                            // Vault's API does not answer below it
-	NoUpsert      bool                   `protobuf:"varint,5,opt,name=no_upsert,json=noUpsert,proto3" json:"no_upsert,omitempty"`            // encrypting with an unknown name creates no key
-	DefaultLease  *durationpb.Duration   `protobuf:"bytes,6,opt,name=default_lease,json=defaultLease,proto3" json:"default_lease,omitempty"` // only read back, like max_lease: the transit engine makes no leases
-	MaxLease      *durationpb.Duration   `protobuf:"bytes,7,opt,name=max_lease,json=maxLease,proto3" json:"max_lease,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Folder       string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"` // empty: the keys outside every folder
+	Path         string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`     // as it is listed: the folder, which may be followed by /transit
+	Description  string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	Disabled     bool                   `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`                            // Vault's API does not answer below it
+	NoUpsert     bool                   `protobuf:"varint,5,opt,name=no_upsert,json=noUpsert,proto3" json:"no_upsert,omitempty"`            // encrypting with an unknown name creates no key
+	DefaultLease *durationpb.Duration   `protobuf:"bytes,6,opt,name=default_lease,json=defaultLease,proto3" json:"default_lease,omitempty"` // only read back, like max_lease: the transit engine makes no leases
+	MaxLease     *durationpb.Duration   `protobuf:"bytes,7,opt,name=max_lease,json=maxLease,proto3" json:"max_lease,omitempty"`
+	// Vault's options, sorted by name. With exportable=true and class=NAME, Vault's API creates the mount's keys that way.
+	Options       []*Label `protobuf:"bytes,40,rep,name=options,proto3" json:"options,omitempty"`
+	Settings      []*Label `protobuf:"bytes,41,rep,name=settings,proto3" json:"settings,omitempty"` // Vault's other settings, which are only read back; a list repeats its name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2764,10 +2767,24 @@ func (x *Mount) GetMaxLease() *durationpb.Duration {
 	return nil
 }
 
+func (x *Mount) GetOptions() []*Label {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *Mount) GetSettings() []*Label {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
 type GetMountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`
-	SwitchesOnly  bool                   `protobuf:"varint,2,opt,name=switches_only,json=switchesOnly,proto3" json:"switches_only,omitempty"` // return only path, disabled and no_upsert, from the node's own state; this needs no quorum
+	SwitchesOnly  bool                   `protobuf:"varint,2,opt,name=switches_only,json=switchesOnly,proto3" json:"switches_only,omitempty"` // return only path, disabled, no_upsert and effective options, from the node's own state; this needs no quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16303,8 +16320,10 @@ type Provider struct {
 	HasClientSecret   bool     `protobuf:"varint,17,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`       // set by the cluster
 	HasDiscoveryToken bool     `protobuf:"varint,18,opt,name=has_discovery_token,json=hasDiscoveryToken,proto3" json:"has_discovery_token,omitempty"` // set by the cluster
 	Userinfo          bool     `protobuf:"varint,50,opt,name=userinfo,proto3" json:"userinfo,omitempty"`                                              // ask the provider's userinfo endpoint for claims that a token lacks
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// For how long after its login a session can be renewed, each time by the authority's max_life; absent: sessions are not renewable.
+	RenewableFor  *durationpb.Duration `protobuf:"bytes,40,opt,name=renewable_for,json=renewableFor,proto3" json:"renewable_for,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Provider) Reset() {
@@ -16468,6 +16487,13 @@ func (x *Provider) GetUserinfo() bool {
 		return x.Userinfo
 	}
 	return false
+}
+
+func (x *Provider) GetRenewableFor() *durationpb.Duration {
+	if x != nil {
+		return x.RenewableFor
+	}
+	return nil
 }
 
 type GetProviderRequest struct {
@@ -22851,9 +22877,11 @@ type Template struct {
 	Policies  []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`    // for x509: object identifiers of certificate policies
 	Wildcards bool     `protobuf:"varint,6,opt,name=wildcards,proto3" json:"wildcards,omitempty"` // allows wildcard certificates, such as *.example.com
 	// Default lifetime; absent: 30 days for x509, 8 hours for ssh, 15 minutes for jwt, or max_life if that is shorter.
-	Life          *durationpb.Duration `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`
-	MaxLife       *durationpb.Duration `protobuf:"bytes,8,opt,name=max_life,json=maxLife,proto3" json:"max_life,omitempty"` // absent: the same as life
-	Revision      uint64               `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`             // set by the cluster
+	Life     *durationpb.Duration `protobuf:"bytes,7,opt,name=life,proto3" json:"life,omitempty"`
+	MaxLife  *durationpb.Duration `protobuf:"bytes,8,opt,name=max_life,json=maxLife,proto3" json:"max_life,omitempty"` // absent: the same as life
+	Revision uint64               `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`             // set by the cluster
+	// For x509 and ssh: the key that Vault's issue endpoint generates, such as rsa-2048. It does not limit the keys of other requests.
+	KeyType       string `protobuf:"bytes,40,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -22949,6 +22977,13 @@ func (x *Template) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Template) GetKeyType() string {
+	if x != nil {
+		return x.KeyType
+	}
+	return ""
 }
 
 // Issued is a certificate that an issuer has signed.
@@ -23071,6 +23106,7 @@ func (x *Issued) GetCause() string {
 type GetIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TemplatesOnly bool                   `protobuf:"varint,40,opt,name=templates_only,json=templatesOnly,proto3" json:"templates_only,omitempty"` // return only name, issues and templates, which is faster for an issuer with many certificates
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -23110,6 +23146,13 @@ func (x *GetIssuerRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *GetIssuerRequest) GetTemplatesOnly() bool {
+	if x != nil {
+		return x.TemplatesOnly
+	}
+	return false
 }
 
 type IssuerReply struct {
@@ -24465,8 +24508,11 @@ type RevokeIssuedRequest struct {
 	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
 	// is accepted, and stays on the CRL until the CA's certificate expires.
 	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If the certificate has expired, or the cluster has no record of the serial number, succeed with a warning and revoke nothing. The
+	// reply then has no certificate. This needs the right to read the issuer, or to revoke.
+	IgnoreExpired bool `protobuf:"varint,40,opt,name=ignore_expired,json=ignoreExpired,proto3" json:"ignore_expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeIssuedRequest) Reset() {
@@ -24546,6 +24592,13 @@ func (x *RevokeIssuedRequest) GetImportedVersion() uint32 {
 		return x.ImportedVersion
 	}
 	return 0
+}
+
+func (x *RevokeIssuedRequest) GetIgnoreExpired() bool {
+	if x != nil {
+		return x.IgnoreExpired
+	}
+	return false
 }
 
 type GetPublishedRequest struct {
@@ -28438,7 +28491,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\funique_names\x18\x02 \x01(\bR\vuniqueNames\x12\x1f\n" +
 	"\vdemanded_by\x18\x03 \x01(\tR\n" +
 	"demandedBy\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\x86\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xf0\x02\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -28446,7 +28499,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x1b\n" +
 	"\tno_upsert\x18\x05 \x01(\bR\bnoUpsert\x12>\n" +
 	"\rdefault_lease\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\fdefaultLease\x126\n" +
-	"\tmax_lease\x18\a \x01(\v2\x19.google.protobuf.DurationR\bmaxLease\"N\n" +
+	"\tmax_lease\x18\a \x01(\v2\x19.google.protobuf.DurationR\bmaxLease\x122\n" +
+	"\aoptions\x18( \x03(\v2\x18.conclave.vault.v1.LabelR\aoptions\x124\n" +
+	"\bsettings\x18) \x03(\v2\x18.conclave.vault.v1.LabelR\bsettings\"N\n" +
 	"\x0fGetMountRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12#\n" +
 	"\rswitches_only\x18\x02 \x01(\bR\fswitchesOnly\"U\n" +
@@ -29711,7 +29766,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x01(\tR\x04keys\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9f\x05\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xdf\x05\n" +
 	"\bProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x16\n" +
@@ -29735,7 +29790,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fdiscovery_token\x18\x10 \x01(\tR\x0ediscoveryToken\x12*\n" +
 	"\x11has_client_secret\x18\x11 \x01(\bR\x0fhasClientSecret\x12.\n" +
 	"\x13has_discovery_token\x18\x12 \x01(\bR\x11hasDiscoveryToken\x12\x1a\n" +
-	"\buserinfo\x182 \x01(\bR\buserinfo\"G\n" +
+	"\buserinfo\x182 \x01(\bR\buserinfo\x12>\n" +
+	"\rrenewable_for\x18( \x01(\v2\x19.google.protobuf.DurationR\frenewableFor\"G\n" +
 	"\x12GetProviderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -30307,7 +30363,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\awarning\x18\n" +
 	" \x01(\tR\awarning\x12\x1a\n" +
 	"\bimported\x18A \x01(\bR\bimportedB\x0e\n" +
-	"\f_path_length\"\xb7\x02\n" +
+	"\f_path_length\"\xd2\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\x12\x16\n" +
@@ -30317,7 +30373,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\twildcards\x18\x06 \x01(\bR\twildcards\x12-\n" +
 	"\x04life\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04life\x124\n" +
 	"\bmax_life\x18\b \x01(\v2\x19.google.protobuf.DurationR\amaxLife\x12\x1a\n" +
-	"\brevision\x18\t \x01(\x04R\brevision\"\xe4\x02\n" +
+	"\brevision\x18\t \x01(\x04R\brevision\x12\x19\n" +
+	"\bkey_type\x18( \x01(\tR\akeyType\"\xe4\x02\n" +
 	"\x06Issued\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x18\n" +
@@ -30330,9 +30387,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"revoked_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\trevokedAt\x12\x14\n" +
 	"\x05cause\x18\n" +
-	" \x01(\tR\x05cause\"&\n" +
+	" \x01(\tR\x05cause\"M\n" +
 	"\x10GetIssuerRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"V\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
+	"\x0etemplates_only\x18( \x01(\bR\rtemplatesOnly\"V\n" +
 	"\vIssuerReply\x121\n" +
 	"\x06issuer\x18\x01 \x01(\v2\x19.conclave.vault.v1.IssuerR\x06issuer\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"P\n" +
@@ -30448,7 +30506,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fListIssuedReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuedR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xdb\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x82\x02\n" +
 	"\x13RevokeIssuedRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -30457,7 +30515,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x14\n" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12)\n" +
-	"\x10imported_version\x18A \x01(\rR\x0fimportedVersion\"S\n" +
+	"\x10imported_version\x18A \x01(\rR\x0fimportedVersion\x12%\n" +
+	"\x0eignore_expired\x18( \x01(\bR\rignoreExpired\"S\n" +
 	"\x13GetPublishedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
@@ -31412,674 +31471,677 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	365, // 33: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	366, // 34: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
 	366, // 35: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
-	32,  // 36: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
-	32,  // 37: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
-	32,  // 38: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
-	2,   // 39: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
-	40,  // 40: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
-	40,  // 41: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	365, // 42: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 43: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	366, // 44: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	0,   // 45: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	365, // 46: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	366, // 47: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
-	59,  // 48: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
-	47,  // 49: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	358, // 50: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	47,  // 51: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
-	46,  // 52: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
-	2,   // 53: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	365, // 54: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
-	48,  // 55: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
-	70,  // 56: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
-	40,  // 57: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
-	50,  // 58: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	365, // 59: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	366, // 60: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	365, // 61: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	16,  // 62: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	365, // 63: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	365, // 64: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	365, // 65: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	365, // 66: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	365, // 67: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	365, // 68: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	365, // 69: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 70: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	365, // 71: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 72: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	365, // 73: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	365, // 74: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	365, // 75: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	365, // 76: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	366, // 77: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
-	49,  // 78: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
-	51,  // 79: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	365, // 80: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	365, // 81: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
-	49,  // 82: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	365, // 83: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	365, // 84: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
-	56,  // 85: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	365, // 86: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	366, // 87: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	366, // 88: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	366, // 89: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
-	58,  // 90: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	366, // 91: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
-	59,  // 92: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	366, // 93: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	365, // 94: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	366, // 95: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	366, // 96: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	366, // 97: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	57,  // 98: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	57,  // 99: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	57,  // 100: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	57,  // 101: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	57,  // 102: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	69,  // 103: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	69,  // 104: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	71,  // 105: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	365, // 106: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	76,  // 107: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	77,  // 108: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	79,  // 109: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	81,  // 110: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	83,  // 111: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	85,  // 112: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	87,  // 113: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	89,  // 114: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	93,  // 115: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	91,  // 116: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	98,  // 117: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	100, // 118: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	102, // 119: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	78,  // 120: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	80,  // 121: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	82,  // 122: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	84,  // 123: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	82,  // 124: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	88,  // 125: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	90,  // 126: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	94,  // 127: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	92,  // 128: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	99,  // 129: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	101, // 130: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	103, // 131: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	359, // 132: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	360, // 133: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	86,  // 134: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	361, // 135: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	86,  // 136: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	362, // 137: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	86,  // 138: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	363, // 139: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	86,  // 140: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	109, // 141: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	365, // 142: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	365, // 143: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	315, // 144: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	319, // 145: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	71,  // 146: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	106, // 147: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	366, // 148: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	366, // 149: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	366, // 150: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	365, // 151: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	107, // 152: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	365, // 153: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	111, // 154: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	366, // 155: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	365, // 156: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	110, // 157: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	366, // 158: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	365, // 159: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	366, // 160: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	365, // 161: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	365, // 162: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	118, // 163: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	365, // 164: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	120, // 165: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	119, // 166: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	366, // 167: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	365, // 168: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	366, // 169: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 170: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	365, // 171: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	138, // 172: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	366, // 173: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	366, // 174: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	137, // 175: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	137, // 176: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	365, // 177: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	365, // 178: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	365, // 179: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	366, // 180: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	365, // 181: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	365, // 182: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	365, // 183: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	366, // 184: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	140, // 185: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	201, // 186: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	365, // 187: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	139, // 188: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	139, // 189: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 190: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 191: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	366, // 192: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	365, // 193: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	365, // 194: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	365, // 195: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	151, // 196: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	151, // 197: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	365, // 198: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	151, // 199: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	155, // 200: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	366, // 201: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	162, // 202: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	365, // 203: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	364, // 204: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	167, // 205: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	365, // 206: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	152, // 207: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	65,  // 208: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	39,  // 209: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	176, // 210: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	59,  // 211: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	229, // 212: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	365, // 213: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	172, // 214: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	176, // 215: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	229, // 216: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	167, // 217: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	175, // 218: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	365, // 219: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	59,  // 220: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	180, // 221: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	185, // 222: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	185, // 223: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	365, // 224: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	186, // 225: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	187, // 226: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	365, // 227: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	365, // 228: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	188, // 229: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	365, // 230: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	189, // 231: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	188, // 232: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	200, // 233: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	365, // 234: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 235: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	365, // 236: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	137, // 237: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	208, // 238: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	365, // 239: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	365, // 240: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	137, // 241: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	365, // 242: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	223, // 243: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	220, // 244: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 245: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	365, // 246: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	223, // 247: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	220, // 248: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 249: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	226, // 250: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	365, // 251: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	365, // 252: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	230, // 253: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	229, // 254: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	365, // 255: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	365, // 256: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	233, // 257: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	220, // 258: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	220, // 259: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	235, // 260: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	240, // 261: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	235, // 262: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	240, // 263: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	366, // 264: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	242, // 265: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	243, // 266: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	244, // 267: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	245, // 268: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	246, // 269: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	247, // 270: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	248, // 271: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	241, // 272: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	250, // 273: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	265, // 274: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	241, // 275: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 276: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	249, // 277: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	249, // 278: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	241, // 279: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	263, // 280: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	265, // 281: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	366, // 282: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	266, // 283: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	267, // 284: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	365, // 285: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	271, // 286: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	271, // 287: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	250, // 288: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	276, // 289: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	279, // 290: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	220, // 291: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 292: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	278, // 293: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	277, // 294: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	277, // 295: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	365, // 296: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	281, // 297: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	282, // 298: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	365, // 299: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	365, // 300: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 301: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	366, // 302: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	366, // 303: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	365, // 304: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	365, // 305: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	365, // 306: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	280, // 307: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	280, // 308: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	295, // 309: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	282, // 310: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 311: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 312: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	366, // 313: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	366, // 314: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	366, // 315: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	366, // 316: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	365, // 317: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	283, // 318: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	366, // 319: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	283, // 320: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	307, // 321: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	308, // 322: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	309, // 323: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	366, // 324: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	307, // 325: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	366, // 326: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	315, // 327: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	365, // 328: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	365, // 329: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	307, // 330: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	366, // 331: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	325, // 332: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	328, // 333: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	339, // 334: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	310, // 335: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	366, // 336: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 337: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	309, // 338: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	339, // 339: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	339, // 340: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	365, // 341: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	365, // 342: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	365, // 343: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	310, // 344: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	340, // 345: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	341, // 346: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	342, // 347: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	344, // 348: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	334, // 349: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	365, // 350: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	343, // 351: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	365, // 352: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	345, // 353: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	345, // 354: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	310, // 355: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	357, // 356: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	308, // 357: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	355, // 358: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	354, // 359: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	356, // 360: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	308, // 361: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	315, // 362: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	319, // 363: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	365, // 364: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 365: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 366: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	43,  // 367: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 368: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 369: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 370: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	41,  // 371: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	41,  // 372: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	72,  // 373: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	52,  // 374: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	53,  // 375: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	38,  // 376: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	39,  // 377: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 378: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 379: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 380: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	33,  // 381: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	35,  // 382: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	37,  // 383: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	60,  // 384: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	61,  // 385: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	63,  // 386: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	65,  // 387: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	66,  // 388: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	67,  // 389: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	79,  // 390: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	81,  // 391: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	83,  // 392: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	85,  // 393: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	87,  // 394: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	89,  // 395: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	93,  // 396: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	91,  // 397: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	98,  // 398: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	95,  // 399: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	96,  // 400: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	100, // 401: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	102, // 402: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	74,  // 403: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	74,  // 404: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 405: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 406: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 407: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 408: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	21,  // 409: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	23,  // 410: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	25,  // 411: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	26,  // 412: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	26,  // 413: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 414: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	28,  // 415: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	29,  // 416: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	30,  // 417: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	104, // 418: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	108, // 419: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	116, // 420: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	121, // 421: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	123, // 422: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	128, // 423: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	129, // 424: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	131, // 425: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	132, // 426: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	133, // 427: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	135, // 428: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	141, // 429: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	142, // 430: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	143, // 431: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	144, // 432: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	125, // 433: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	126, // 434: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	150, // 435: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	146, // 436: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	112, // 437: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	148, // 438: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	114, // 439: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	152, // 440: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	153, // 441: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	153, // 442: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	157, // 443: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	158, // 444: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	159, // 445: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	160, // 446: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	163, // 447: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	165, // 448: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	168, // 449: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	170, // 450: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	173, // 451: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	177, // 452: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	178, // 453: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	181, // 454: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	183, // 455: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	195, // 456: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	196, // 457: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	190, // 458: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	192, // 459: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	193, // 460: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	194, // 461: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	197, // 462: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	197, // 463: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	198, // 464: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	202, // 465: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	210, // 466: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	204, // 467: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	211, // 468: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	206, // 469: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	213, // 470: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	209, // 471: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	215, // 472: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	217, // 473: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	284, // 474: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	286, // 475: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	290, // 476: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	288, // 477: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	291, // 478: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	292, // 479: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	293, // 480: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	295, // 481: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	296, // 482: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	297, // 483: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	298, // 484: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	301, // 485: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	302, // 486: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	304, // 487: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	305, // 488: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	251, // 489: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	253, // 490: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	254, // 491: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	256, // 492: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	258, // 493: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	260, // 494: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	261, // 495: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	259, // 496: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	264, // 497: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	268, // 498: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	270, // 499: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	270, // 500: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	274, // 501: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	221, // 502: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	224, // 503: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	231, // 504: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	234, // 505: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	236, // 506: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	238, // 507: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	218, // 508: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	227, // 509: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	346, // 510: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	348, // 511: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	320, // 512: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	321, // 513: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	322, // 514: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	323, // 515: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	324, // 516: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	326, // 517: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	329, // 518: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	330, // 519: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	331, // 520: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	332, // 521: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	333, // 522: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	311, // 523: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	312, // 524: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	313, // 525: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	318, // 526: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	335, // 527: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	336, // 528: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	316, // 529: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	350, // 530: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	352, // 531: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	45,  // 532: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 533: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	44,  // 534: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 535: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	222, // 536: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	45,  // 537: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 538: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	42,  // 539: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	73,  // 540: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	45,  // 541: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	54,  // 542: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	45,  // 543: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 544: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 545: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	45,  // 546: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 547: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	34,  // 548: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	36,  // 549: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	54,  // 550: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	62,  // 551: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	62,  // 552: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	64,  // 553: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	62,  // 554: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	54,  // 555: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	68,  // 556: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	80,  // 557: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	82,  // 558: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	84,  // 559: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	82,  // 560: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	88,  // 561: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	90,  // 562: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	94,  // 563: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	92,  // 564: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	99,  // 565: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	97,  // 566: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	97,  // 567: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	101, // 568: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	103, // 569: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	75,  // 570: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	75,  // 571: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 572: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 573: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 574: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 575: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	22,  // 576: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	24,  // 577: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 578: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 579: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 580: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 581: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 582: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	31,  // 583: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	31,  // 584: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	105, // 585: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	54,  // 586: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	117, // 587: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	122, // 588: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	124, // 589: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	54,  // 590: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	130, // 591: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	134, // 592: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	134, // 593: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	134, // 594: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 595: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	54,  // 596: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	54,  // 597: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	54,  // 598: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	145, // 599: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	127, // 600: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	127, // 601: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	54,  // 602: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	147, // 603: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	113, // 604: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	149, // 605: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	115, // 606: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	154, // 607: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	154, // 608: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	156, // 609: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	54,  // 610: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	54,  // 611: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	54,  // 612: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	161, // 613: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	164, // 614: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	166, // 615: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	169, // 616: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	171, // 617: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	174, // 618: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	54,  // 619: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	179, // 620: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	182, // 621: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	184, // 622: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	184, // 623: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	184, // 624: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	191, // 625: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	54,  // 626: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	54,  // 627: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	54,  // 628: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	54,  // 629: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	54,  // 630: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	199, // 631: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	203, // 632: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	212, // 633: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	205, // 634: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	212, // 635: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	207, // 636: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	214, // 637: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	54,  // 638: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	216, // 639: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	54,  // 640: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	285, // 641: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	287, // 642: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	285, // 643: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	289, // 644: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	285, // 645: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	285, // 646: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	294, // 647: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	300, // 648: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	300, // 649: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	300, // 650: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	299, // 651: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	300, // 652: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	303, // 653: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	300, // 654: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	306, // 655: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	252, // 656: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	252, // 657: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	255, // 658: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	257, // 659: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	252, // 660: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	262, // 661: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	262, // 662: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	252, // 663: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	252, // 664: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	269, // 665: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	272, // 666: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	273, // 667: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	275, // 668: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	222, // 669: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	225, // 670: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	232, // 671: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	235, // 672: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	237, // 673: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	239, // 674: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	219, // 675: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	228, // 676: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	347, // 677: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	349, // 678: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	338, // 679: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 680: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 681: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 682: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 683: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	327, // 684: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	338, // 685: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 686: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 687: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 688: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 689: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 690: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 691: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	314, // 692: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	351, // 693: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	338, // 694: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	337, // 695: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	317, // 696: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	351, // 697: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	353, // 698: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	532, // [532:699] is the sub-list for method output_type
-	365, // [365:532] is the sub-list for method input_type
-	365, // [365:365] is the sub-list for extension type_name
-	365, // [365:365] is the sub-list for extension extendee
-	0,   // [0:365] is the sub-list for field type_name
+	2,   // 36: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
+	2,   // 37: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
+	32,  // 38: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
+	32,  // 39: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
+	32,  // 40: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
+	2,   // 41: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
+	40,  // 42: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
+	40,  // 43: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
+	365, // 44: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	365, // 45: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	366, // 46: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	0,   // 47: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
+	365, // 48: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	366, // 49: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	59,  // 50: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
+	47,  // 51: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
+	358, // 52: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	47,  // 53: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
+	46,  // 54: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
+	2,   // 55: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
+	365, // 56: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	48,  // 57: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
+	70,  // 58: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
+	40,  // 59: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
+	50,  // 60: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
+	365, // 61: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	366, // 62: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	365, // 63: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	16,  // 64: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
+	365, // 65: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	365, // 66: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	365, // 67: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	365, // 68: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	365, // 69: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	365, // 70: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	365, // 71: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	365, // 72: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	365, // 73: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 74: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
+	365, // 75: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	365, // 76: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	365, // 77: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	365, // 78: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	366, // 79: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	49,  // 80: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
+	51,  // 81: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
+	365, // 82: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	365, // 83: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	49,  // 84: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
+	365, // 85: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	365, // 86: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	56,  // 87: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
+	365, // 88: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	366, // 89: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	366, // 90: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	366, // 91: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	58,  // 92: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
+	366, // 93: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	59,  // 94: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
+	366, // 95: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	365, // 96: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	366, // 97: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	366, // 98: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	366, // 99: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	57,  // 100: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	57,  // 101: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	57,  // 102: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	57,  // 103: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	57,  // 104: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	69,  // 105: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	69,  // 106: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	71,  // 107: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	365, // 108: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	76,  // 109: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	77,  // 110: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	79,  // 111: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	81,  // 112: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	83,  // 113: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	85,  // 114: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	87,  // 115: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	89,  // 116: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	93,  // 117: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	91,  // 118: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	98,  // 119: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	100, // 120: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	102, // 121: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	78,  // 122: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	80,  // 123: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	82,  // 124: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	84,  // 125: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	82,  // 126: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	88,  // 127: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	90,  // 128: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	94,  // 129: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	92,  // 130: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	99,  // 131: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	101, // 132: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	103, // 133: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	359, // 134: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	360, // 135: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	86,  // 136: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	361, // 137: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	86,  // 138: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	362, // 139: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	86,  // 140: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	363, // 141: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	86,  // 142: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	109, // 143: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	365, // 144: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	365, // 145: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	315, // 146: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	319, // 147: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	71,  // 148: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	106, // 149: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	366, // 150: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	366, // 151: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	366, // 152: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	365, // 153: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	107, // 154: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	365, // 155: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	111, // 156: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	366, // 157: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	365, // 158: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	110, // 159: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	366, // 160: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	365, // 161: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	366, // 162: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	365, // 163: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	365, // 164: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	118, // 165: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	365, // 166: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	120, // 167: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	119, // 168: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	366, // 169: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	365, // 170: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	366, // 171: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	138, // 172: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	365, // 173: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	138, // 174: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	366, // 175: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	366, // 176: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	137, // 177: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	137, // 178: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	365, // 179: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	365, // 180: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	365, // 181: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	366, // 182: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	365, // 183: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	365, // 184: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	365, // 185: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	366, // 186: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	140, // 187: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	201, // 188: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	365, // 189: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	139, // 190: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	139, // 191: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 192: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 193: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	366, // 194: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	365, // 195: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	365, // 196: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	365, // 197: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	151, // 198: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	151, // 199: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	365, // 200: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	151, // 201: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	155, // 202: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	366, // 203: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	162, // 204: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	365, // 205: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	364, // 206: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	167, // 207: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	365, // 208: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	152, // 209: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	65,  // 210: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	39,  // 211: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	176, // 212: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	59,  // 213: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	229, // 214: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	365, // 215: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	172, // 216: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	176, // 217: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	229, // 218: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	167, // 219: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	175, // 220: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	365, // 221: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	59,  // 222: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	180, // 223: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	185, // 224: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	185, // 225: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	365, // 226: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	186, // 227: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	187, // 228: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	365, // 229: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	365, // 230: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	188, // 231: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	365, // 232: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	189, // 233: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	188, // 234: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	200, // 235: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	365, // 236: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 237: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	366, // 238: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	365, // 239: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	137, // 240: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	208, // 241: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	365, // 242: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	365, // 243: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	137, // 244: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	365, // 245: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	223, // 246: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	220, // 247: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	365, // 248: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	365, // 249: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	223, // 250: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	220, // 251: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	365, // 252: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	226, // 253: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	365, // 254: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	365, // 255: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	230, // 256: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	229, // 257: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	365, // 258: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	365, // 259: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	233, // 260: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	220, // 261: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	220, // 262: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	235, // 263: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	240, // 264: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	235, // 265: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	240, // 266: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	366, // 267: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	242, // 268: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	243, // 269: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	244, // 270: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	245, // 271: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	246, // 272: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	247, // 273: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	248, // 274: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	241, // 275: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	250, // 276: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	265, // 277: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	241, // 278: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 279: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	249, // 280: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	249, // 281: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	241, // 282: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	263, // 283: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	265, // 284: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	366, // 285: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	266, // 286: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	267, // 287: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	365, // 288: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	271, // 289: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	271, // 290: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	250, // 291: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	276, // 292: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	279, // 293: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	220, // 294: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	365, // 295: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	278, // 296: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	277, // 297: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	277, // 298: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	365, // 299: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	281, // 300: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	282, // 301: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	365, // 302: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	365, // 303: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 304: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	366, // 305: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	366, // 306: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	365, // 307: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	365, // 308: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	365, // 309: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	280, // 310: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	280, // 311: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	295, // 312: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	282, // 313: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 314: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 315: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	366, // 316: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	366, // 317: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	366, // 318: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	366, // 319: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	365, // 320: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	283, // 321: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	366, // 322: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	283, // 323: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	307, // 324: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	308, // 325: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	309, // 326: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	366, // 327: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	307, // 328: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	366, // 329: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	315, // 330: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	365, // 331: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	365, // 332: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	307, // 333: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	366, // 334: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	325, // 335: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	328, // 336: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	339, // 337: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	310, // 338: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	366, // 339: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	138, // 340: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	309, // 341: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	339, // 342: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	339, // 343: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	365, // 344: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	365, // 345: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	365, // 346: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	310, // 347: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	340, // 348: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	341, // 349: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	342, // 350: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	344, // 351: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	334, // 352: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	365, // 353: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	343, // 354: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	365, // 355: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	345, // 356: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	345, // 357: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	310, // 358: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	357, // 359: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	308, // 360: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	355, // 361: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	354, // 362: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	356, // 363: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	308, // 364: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	315, // 365: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	319, // 366: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	365, // 367: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 368: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	9,   // 369: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	43,  // 370: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	10,  // 371: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	12,  // 372: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	13,  // 373: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	41,  // 374: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	41,  // 375: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	72,  // 376: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	52,  // 377: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	53,  // 378: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	38,  // 379: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	39,  // 380: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 381: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 382: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 383: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	33,  // 384: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	35,  // 385: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	37,  // 386: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	60,  // 387: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	61,  // 388: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	63,  // 389: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	65,  // 390: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	66,  // 391: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	67,  // 392: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	79,  // 393: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	81,  // 394: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	83,  // 395: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	85,  // 396: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	87,  // 397: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	89,  // 398: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	93,  // 399: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	91,  // 400: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	98,  // 401: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	95,  // 402: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	96,  // 403: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	100, // 404: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	102, // 405: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	74,  // 406: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	74,  // 407: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	17,  // 408: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	18,  // 409: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	18,  // 410: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	21,  // 411: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	21,  // 412: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	23,  // 413: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	25,  // 414: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	26,  // 415: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	26,  // 416: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 417: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	28,  // 418: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	29,  // 419: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	30,  // 420: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	104, // 421: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	108, // 422: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	116, // 423: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	121, // 424: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	123, // 425: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	128, // 426: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	129, // 427: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	131, // 428: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	132, // 429: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	133, // 430: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	135, // 431: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	141, // 432: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	142, // 433: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	143, // 434: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	144, // 435: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	125, // 436: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	126, // 437: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	150, // 438: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	146, // 439: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	112, // 440: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	148, // 441: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	114, // 442: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	152, // 443: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	153, // 444: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	153, // 445: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	157, // 446: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	158, // 447: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	159, // 448: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	160, // 449: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	163, // 450: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	165, // 451: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	168, // 452: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	170, // 453: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	173, // 454: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	177, // 455: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	178, // 456: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	181, // 457: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	183, // 458: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	195, // 459: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	196, // 460: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	190, // 461: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	192, // 462: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	193, // 463: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	194, // 464: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	197, // 465: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	197, // 466: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	198, // 467: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	202, // 468: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	210, // 469: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	204, // 470: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	211, // 471: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	206, // 472: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	213, // 473: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	209, // 474: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	215, // 475: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	217, // 476: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	284, // 477: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	286, // 478: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	290, // 479: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	288, // 480: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	291, // 481: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	292, // 482: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	293, // 483: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	295, // 484: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	296, // 485: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	297, // 486: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	298, // 487: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	301, // 488: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	302, // 489: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	304, // 490: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	305, // 491: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	251, // 492: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	253, // 493: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	254, // 494: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	256, // 495: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	258, // 496: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	260, // 497: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	261, // 498: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	259, // 499: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	264, // 500: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	268, // 501: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	270, // 502: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	270, // 503: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	274, // 504: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	221, // 505: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	224, // 506: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	231, // 507: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	234, // 508: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	236, // 509: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	238, // 510: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	218, // 511: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	227, // 512: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	346, // 513: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	348, // 514: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	320, // 515: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	321, // 516: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	322, // 517: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	323, // 518: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	324, // 519: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	326, // 520: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	329, // 521: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	330, // 522: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	331, // 523: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	332, // 524: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	333, // 525: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	311, // 526: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	312, // 527: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	313, // 528: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	318, // 529: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	335, // 530: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	336, // 531: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	316, // 532: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	350, // 533: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	352, // 534: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	45,  // 535: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 536: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	44,  // 537: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	11,  // 538: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	222, // 539: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	45,  // 540: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 541: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	42,  // 542: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	73,  // 543: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	45,  // 544: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	54,  // 545: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	45,  // 546: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 547: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 548: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	45,  // 549: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 550: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	34,  // 551: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	36,  // 552: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	54,  // 553: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	62,  // 554: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	62,  // 555: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	64,  // 556: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	62,  // 557: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	54,  // 558: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	68,  // 559: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	80,  // 560: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	82,  // 561: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	84,  // 562: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	82,  // 563: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	88,  // 564: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	90,  // 565: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	94,  // 566: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	92,  // 567: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	99,  // 568: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	97,  // 569: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	97,  // 570: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	101, // 571: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	103, // 572: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	75,  // 573: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	75,  // 574: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	19,  // 575: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 576: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 577: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	22,  // 578: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	22,  // 579: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	24,  // 580: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	19,  // 581: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 582: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 583: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 584: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	19,  // 585: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	31,  // 586: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	31,  // 587: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	105, // 588: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	54,  // 589: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	117, // 590: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	122, // 591: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	124, // 592: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	54,  // 593: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	130, // 594: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	134, // 595: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	134, // 596: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	134, // 597: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	136, // 598: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	54,  // 599: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	54,  // 600: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	54,  // 601: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	145, // 602: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	127, // 603: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	127, // 604: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	54,  // 605: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	147, // 606: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	113, // 607: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	149, // 608: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	115, // 609: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	154, // 610: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	154, // 611: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	156, // 612: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	54,  // 613: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	54,  // 614: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	54,  // 615: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	161, // 616: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	164, // 617: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	166, // 618: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	169, // 619: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	171, // 620: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	174, // 621: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	54,  // 622: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	179, // 623: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	182, // 624: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	184, // 625: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	184, // 626: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	184, // 627: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	191, // 628: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	54,  // 629: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	54,  // 630: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	54,  // 631: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	54,  // 632: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	54,  // 633: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	199, // 634: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	203, // 635: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	212, // 636: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	205, // 637: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	212, // 638: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	207, // 639: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	214, // 640: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	54,  // 641: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	216, // 642: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	54,  // 643: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	285, // 644: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	287, // 645: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	285, // 646: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	289, // 647: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	285, // 648: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	285, // 649: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	294, // 650: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	300, // 651: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	300, // 652: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	300, // 653: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	299, // 654: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	300, // 655: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	303, // 656: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	300, // 657: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	306, // 658: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	252, // 659: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	252, // 660: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	255, // 661: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	257, // 662: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	252, // 663: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	262, // 664: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	262, // 665: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	252, // 666: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	252, // 667: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	269, // 668: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	272, // 669: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	273, // 670: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	275, // 671: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	222, // 672: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	225, // 673: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	232, // 674: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	235, // 675: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	237, // 676: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	239, // 677: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	219, // 678: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	228, // 679: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	347, // 680: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	349, // 681: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	338, // 682: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 683: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 684: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 685: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 686: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	327, // 687: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	338, // 688: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 689: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 690: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 691: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 692: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 693: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 694: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	314, // 695: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	351, // 696: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	338, // 697: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	337, // 698: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	317, // 699: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	351, // 700: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	353, // 701: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	535, // [535:702] is the sub-list for method output_type
+	368, // [368:535] is the sub-list for method input_type
+	368, // [368:368] is the sub-list for extension type_name
+	368, // [368:368] is the sub-list for extension extendee
+	0,   // [0:368] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }

@@ -1,0 +1,103 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+)
+
+// A provider binds by name if its subject claim is its identity claim: an account that is recreated under a name gets that name's
+// rights. This is the only change of the subject claim that is allowed, because no other one says which identity a new subject is.
+
+// bindByNameLevel is the feature level from which an existing provider can change to binding by name.
+const bindByNameLevel = 3
+
+// CanBindByName reports whether next changes this provider to binding by name. Its users must keep their names, and those must not be
+// email addresses, which are given to other people. The receiver may be nil.
+func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
+	if a == nil || a.Provider == nil || next.Provider == nil {
+		return false
+	}
+	was, p := a.Provider, next.Provider
+	return p.Issuer == was.Issuer && p.IdentityClaim == was.IdentityClaim && p.IdentityClaim != "email" &&
+		p.SubjectClaim == p.IdentityClaim && p.SubjectClaim != was.SubjectClaim
+}
+
+// AdmitsBindingByName is Admits for that change.
+func (s *State) AdmitsBindingByName() Result {
+	return s.Requires(bindByNameLevel, "changing a provider to binding by name")
+}
+
+// FirstHolder returns NAME for a provider's identity NAME~N, whose name belonged to another subject first.
+func (w Who) FirstHolder() (first Who, later bool) {
+	i := strings.LastIndexByte(string(w), '~')
+	if i < 0 || i == len(w)-1 || w.Authority() == "" || strings.Trim(string(w[i+1:]), "0123456789") != "" {
+		return w, false
+	}
+	return w[:i], true
+}
+
+// users lists the identities that have logged in through the provider.
+func (a *ForeignAuthority) users(s *State) (all []*Identity) {
+	for _, known := range s.identities.Values() {
+		if known.ID.Role() == RoleForeign && strings.HasPrefix(known.ID.Name(), a.Name+"/") {
+			all = append(all, known)
+		}
+	}
+	return all
+}
+
+// superseded reports whether the account will log in as another identity once its provider binds by name.
+func (a *ForeignAuthority) superseded(user *Identity) bool {
+	return user.Called != "" && user.ID.Name() != a.Name+"/"+user.Called
+}
+
+// checkBindByName refuses the change while it would let an account escape a denial or a deny.
+func (a *ForeignAuthority) checkBindByName(s *State) error {
+	for _, user := range a.users(s) {
+		if !a.superseded(user) {
+			continue
+		}
+		who, next := WhoOf(user.ID), Who(a.Name+"/"+user.Called)
+		_, denied := a.DeniesAlike(strings.TrimPrefix(user.ID.Name(), a.Name+"/"))
+		if _, staysDenied := a.DeniesAlike(user.Called); denied && !staysDenied {
+			return refuse(CodeConflict, "%s is denied, and would log in as %s: deny that name too, or undo the denial", who, next)
+		}
+		escapes := func(g *Grant) bool { return g.Deny && g.Who.reaches(s, who) && !g.Who.reaches(s, next) }
+		if denies := s.Access().ids(escapes); len(denies) > 0 {
+			return refuse(CodeConflict, "deny %s applies to %s, who would log in as %s: replace it with one for that name", denies[0], who, next)
+		}
+	}
+	return nil
+}
+
+// reaches reports whether a deny for w applies to a provider's identity, directly or through a group of the cluster.
+func (w Who) reaches(s *State, who Who) bool {
+	if g := s.Access().Group(strings.TrimPrefix(string(w), "@")); w.IsGroup() && g != nil {
+		return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Who.Alike(who) })
+	}
+	return w.Alike(who)
+}
+
+// bindByName makes each name the subject of its first holder. No login reaches the later holders (NAME~N) afterwards. record is the
+// identity that reserves the provider's own name.
+func (a *ForeignAuthority) bindByName(x *execution, record Identity) {
+	s := x.state
+	record.Issuer = a.issuer()
+	s.identities.Set(record.ID, &record)
+	for _, p := range s.people.Values() {
+		if strings.HasPrefix(p.Subject, a.Name+"/") {
+			s.people.Delete(p.Subject)
+		}
+	}
+	for _, user := range a.users(s) {
+		if _, later := WhoOf(user.ID).FirstHolder(); !later {
+			key := subjectKey(a.Name, strings.TrimPrefix(user.ID.Name(), a.Name+"/"))
+			s.people.Set(key, &person{key, user.ID})
+		}
+		if a.superseded(user) { // the name then means one identity again
+			retired := *user
+			retired.Called = ""
+			s.identities.Set(retired.ID, &retired)
+		}
+	}
+}
