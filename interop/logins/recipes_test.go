@@ -98,14 +98,24 @@ func TestThePageOnProviders(t *testing.T) {
 		c.Refuses(t, rotate)
 	}
 
+	pod := func(who, uid string) {
+		t.Helper()
+		login("k8s", who, object{
+			"iss": "https://kubernetes.default.svc.cluster.local", "sub": "system:serviceaccount:web:front", "aud": []string{"conclave"},
+			"kubernetes.io": object{"namespace": "web", "serviceaccount": object{"name": "front", "uid": uid}},
+		})
+	}
+	const front = "system:serviceaccount:web:front"
 	for range 2 { // with the keys' address, and with fixed keys
 		next("k8s")
-		login("k8s", "system:serviceaccount:web:front", object{
-			"iss": "https://kubernetes.default.svc.cluster.local", "sub": "system:serviceaccount:web:front", "aud": []string{"conclave"},
-			"kubernetes.io": object{"namespace": "web", "serviceaccount": object{"name": "front", "uid": "1"}},
-		})
-		c.Run(t, mac)
+		pod(front, "1")
+		c.Run(t, mac+"; conclave token renew --token-file session")
 	}
+	pod(front+"~2", "2")
+	contains(t, c.Refuses(t, mac), "deleted and recreated")
+	next("k8s") // by name
+	pod(front, "2")
+	c.Run(t, mac)
 
 	next("glewlwyd")
 	g.logins(t, c)

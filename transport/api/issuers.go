@@ -154,7 +154,7 @@ func (s issuersServer) RevokeIssued(ctx context.Context, r *vaultpb.RevokeIssued
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuedReply, error) {
 		return issuedReply(s.vault.Issuers.Revoke(ctx, c, fsm.RequestID(r.GetRequestId()), issuer.Revocation{
 			Issuer: fsm.KeyName(r.GetName()), Serial: r.GetSerial(), Certificate: r.GetCertificate(), Cause: fsm.Cause(r.GetCause()), Reason: r.GetReason(),
-			ImportedVersion: fsm.Version(r.GetImportedVersion()),
+			ImportedVersion: fsm.Version(r.GetImportedVersion()), IgnoreExpired: r.GetIgnoreExpired(),
 		}))
 	})
 }
@@ -231,6 +231,9 @@ func issuedReply(c issuer.Certificate, err error) (*vaultpb.IssuedReply, error) 
 }
 
 func issuedToPB(c *fsm.Issued) *vaultpb.Issued {
+	if c == nil {
+		return nil
+	}
 	return &vaultpb.Issued{
 		Serial: c.Serial, Issuer: string(c.Key), Version: uint32(c.Version), Template: c.Template, Names: c.Names,
 		IssuedAt: stamp(c.At), NotAfter: stamp(c.NotAfter), IssuedTo: string(c.By), RevokedAt: stamp(c.RevokedAt), Cause: string(c.Cause),

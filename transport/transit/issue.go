@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -165,8 +166,9 @@ func (r authority) issue(ctx context.Context) (any, error) {
 	if r.values["common_name"] == nil && r.engineAt(ctx, r.name) == engines["ssh"] {
 		return sshEngine(r).issue(ctx)
 	}
-	o, keyType, keyFormat := r.order(certname.Requested{}), cmp.Or(r.text("key_type"), "ec"), r.text("private_key_format")
-	generate := r.generator(keyType, int(r.number("key_bits")))
+	o, keyFormat := r.order(certname.Requested{}), r.text("private_key_format")
+	asked := keyType{cmp.Or(r.text("key_type"), "ec"), int(r.number("key_bits"))}
+	r.generator(asked) // a bad request is refused before any call
 	if !slices.Contains([]string{"", "der", "pem", "pkcs8"}, keyFormat) {
 		r.refuse("private_key_format must be der, pem or pkcs8")
 	}
@@ -176,7 +178,7 @@ func (r authority) issue(ctx context.Context) (any, error) {
 	if err := r.mayIssue(ctx, func() error { _, err := r.issuers.IssueX509(ctx, o.IssueX509Request); return err }); err != nil {
 		return nil, err
 	}
-	key, err := generate(ctx)
+	key, made, err := r.generate(ctx, asked)
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +195,7 @@ func (r authority) issue(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer["private_key"], answer["private_key_type"] = o.encode(private), keyType
+	answer["private_key"], answer["private_key_type"] = o.encode(private), made.family
 	return answer, nil
 }
 
@@ -216,17 +218,54 @@ func (r authority) mayIssue(ctx context.Context, withoutKey func() error) error 
 	return nil
 }
 
-// generator is for a key_type and key_bits. 0 bits are the fewest.
-func (r authority) generator(keyType string, bits int) func(context.Context) (crypto.Signer, error) {
+// keyType is Vault's key_type and key_bits. 0 bits are the fewest.
+type keyType struct {
+	family string
+	bits   int
+}
+
+// keyTypeNamed translates a template's key type, such as ecdsa-p256 or rsa-2048.
+func keyTypeNamed(algorithm string) keyType {
+	family, size, _ := strings.Cut(strings.Replace(algorithm, "ecdsa-p", "ec-", 1), "-")
+	bits, _ := strconv.Atoi(size) // ed25519 has none
+	return keyType{family, bits}
+}
+
+// generate makes the key of an issue request. As with a role in Vault, the template's key type overrides that of the request.
+func (r authority) generate(ctx context.Context, asked keyType) (crypto.Signer, keyType, error) {
+	chosen := asked
+	switch t, err := r.template(ctx); {
+	case is(err, kind.Denied):
+		r.warn("you may not read %s, so a key type in its template was not applied", r.name)
+	case is(err, kind.NotFound): // issuing refuses it, with the usual record
+	case err != nil:
+		return nil, chosen, err
+	case t.GetKeyType() != "":
+		chosen = keyTypeNamed(t.GetKeyType())
+		if r.text("key_type") != "" && asked.family != chosen.family || asked.bits != 0 && asked.bits != chosen.bits {
+			r.warn("key_type and key_bits were ignored, because template %s has the key type %s", t.GetName(), t.GetKeyType())
+		}
+	}
+	generate := r.generator(chosen)
+	if r.err != nil {
+		return nil, chosen, r.err
+	}
+	key, err := generate(ctx)
+	return key, chosen, err
+}
+
+// generator refuses the request if it cannot generate such keys.
+func (r authority) generator(k keyType) func(context.Context) (crypto.Signer, error) {
+	family, bits := k.family, k.bits
 	switch curve := map[int]elliptic.Curve{0: elliptic.P256(), 256: elliptic.P256(), 384: elliptic.P384(), 521: elliptic.P521()}[bits]; {
-	case keyType == "ec" && curve != nil:
+	case family == "ec" && curve != nil:
 		return func(context.Context) (crypto.Signer, error) { return ecdsa.GenerateKey(curve, rand.Reader) }
-	case keyType == "ed25519" && bits == 0:
+	case family == "ed25519" && bits == 0:
 		return func(context.Context) (crypto.Signer, error) {
 			_, key, err := ed25519.GenerateKey(rand.Reader)
 			return key, err
 		}
-	case keyType == "rsa" && slices.Contains([]int{0, 2048, 3072, 4096}, bits):
+	case family == "rsa" && slices.Contains([]int{0, 2048, 3072, 4096}, bits):
 		return func(ctx context.Context) (crypto.Signer, error) { return r.rsaKeys.generate(ctx, max(bits, 2048)) }
 	}
 	r.refuse("key_type must be ec with key_bits 256, 384 or 521; rsa with 2048, 3072 or 4096; or ed25519")

@@ -55,7 +55,8 @@ func (r *request) rotationAsked() time.Duration {
 func (r *request) warnOfRotation(k *vaultpb.Key) {
 	if is := rotationPeriod(k); k.GetNextRotationAt() != nil && r.has("auto_rotate_period") && is != r.rotationAsked() {
 		r.warn("auto_rotate_period is %d seconds, and not what you asked for: in class %s this key rotates next on %s. "+
-			"To change that, give the key another class (class=NAME when you create it)",
+			"To change that, give the key another class: class=NAME when you create it, the option class of its mount, or conclave key "+
+			"set-class. In Terraform, you can also omit auto_rotate_period",
 			is/time.Second, k.GetClass(), k.GetNextRotationAt().AsTime().Format(time.DateOnly))
 	}
 }
@@ -82,7 +83,12 @@ func (r catalog) update(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 	}
 	switch asked, exportable := r.flag("exportable"), k.GetExportable() == "yes"; {
 	case asked && !exportable:
-		r.refuse("key %s was created without exportable, and can never be exported", k.GetName())
+		r.refuse("key %s was created without exportable, or has lost it, and can never be exported. Create a key with another name, and "+
+			`pass exportable=true with that request. Terraform cannot, so first set options = { exportable = "true" } on its vault_mount`,
+			k.GetName())
+	case r.has("exportable") && labelled(k, byMountLabel): // Terraform says only now what the key is to be
+		label(byMountLabel, false)
+		req.NeverExportable = !asked
 	case !asked && exportable && r.has("exportable"):
 		r.warn("key %s stays exportable, as in Vault; to forbid its export permanently, run: conclave key update --never-exportable", k.GetName())
 	}

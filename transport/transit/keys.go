@@ -25,6 +25,8 @@ const (
 	derivedLabel      = "transit-derived"
 	deletionLabel     = "transit-deletion-allowed"
 	firstVersionLabel = "transit-min-encryption-version-1"
+	// byMountLabel marks a key that is exportable only by its mount's option, until a write of its configuration confirms or ends that.
+	byMountLabel = "transit-exportable-by-mount"
 )
 
 // DerivedLabel, with the value true, makes a context mandatory for an ordinary key.
@@ -233,7 +235,8 @@ func (r catalog) listConfigFolder(ctx context.Context) (any, error) {
 func (r *request) newKey(derived bool) *vaultpb.CreateKeyRequest {
 	named := cmp.Or(r.text("type"), "aes256-gcm96")
 	req := &vaultpb.CreateKeyRequest{
-		RequestId: newID(), Name: r.key(), Algorithm: cmp.Or(algorithms[named], named), Class: r.text("class"),
+		RequestId: newID(), Name: r.key(), Algorithm: cmp.Or(algorithms[named], named),
+		Class:      cmp.Or(r.text("class"), r.option(fsm.MountClass)),
 		Exportable: r.flag("exportable"), Convergent: r.flag("convergent_encryption"),
 	}
 	switch size, set := r.number("key_size"), r.text("parameter_set"); {
@@ -279,14 +282,28 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
+	byMount := !r.has("exportable") && r.option(fsm.MountExportable) == "true"
+	if byMount {
+		req.Exportable, req.Labels = true, append(req.Labels, &vaultpb.Label{Name: byMountLabel, Value: "true"})
+	}
 	reply, err := r.keys.CreateKey(ctx, req)
 	if !is(err, kind.AlreadyExists) {
+		if byMount {
+			r.warn("key %s is exportable, because its mount has the option exportable", r.name)
+		}
 		r.warnOfRotation(reply.GetKey())
 		return r.describe(ctx, reply.GetKey(), err)
 	}
 	k, errGet := r.getKey(ctx)
-	if errGet != nil || deleted(k) {
+	if errGet != nil {
 		return nil, err
+	}
+	if deleted(k) {
+		text := fmt.Sprintf("key %s was deleted and is %s, and names are never reused: choose another name", k.GetName(), k.GetState())
+		if fsm.StateNamed(k.GetState()) == fsm.StateDestroyScheduled {
+			text += fmt.Sprintf(", or bring it back with conclave key cancel-destroy %s and conclave key resume %[1]s", k.GetName())
+		}
+		return nil, kind.New(kind.AlreadyExists, text, nil)
 	}
 	if err := contradicts(r.request, k); err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package transit
 import (
 	"context"
 	"encoding/hex"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -89,7 +90,10 @@ func (r kv) read(ctx context.Context) (any, error) {
 func (r kv) addOptions(ctx context.Context, folder string, tuning object) error {
 	f, err := numbered.Read(ctx, r.keys, folder)
 	if f.HasKeys() {
-		tuning["options"] = object{"version": "2"}
+		options := object{}
+		recorded, _ := tuning["options"].(object)
+		maps.Copy(options, recorded)
+		options["version"], tuning["options"] = "2", options
 	}
 	if is(err, kind.InvalidArgument) { // the folder is too large, which does not concern its transit keys
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -65,13 +66,15 @@ func (r *request) engineAt(ctx context.Context, folder string) string {
 
 // mountAt takes nil for a mount without a record.
 func mountAt(path, engine string, m *vaultpb.Mount) object {
-	return object{
-		"type": engine, "path": path + "/", "description": m.GetDescription(), "accessor": engine + "_" + strings.ReplaceAll(path, "/", "_"),
-		"local": false, "seal_wrap": false, "external_entropy_access": false, "options": nil,
-		"config": object{
-			"default_lease_ttl": m.GetDefaultLease().GetSeconds(), "max_lease_ttl": m.GetMaxLease().GetSeconds(), "force_no_cache": false,
-		},
+	config := object{
+		"default_lease_ttl": m.GetDefaultLease().GetSeconds(), "max_lease_ttl": m.GetMaxLease().GetSeconds(), "force_no_cache": false,
 	}
+	described := object{
+		"type": engine, "path": path + "/", "description": m.GetDescription(), "accessor": engine + "_" + strings.ReplaceAll(path, "/", "_"),
+		"local": false, "seal_wrap": false, "external_entropy_access": false, "options": nil, "config": config,
+	}
+	describeSettings(m, described, config)
+	return described
 }
 
 // folders lists transit/, the recorded mounts, and every folder and CA in which the caller sees a key, less those that are disabled.
@@ -168,6 +171,12 @@ func (r mounts) read(ctx context.Context) (any, error) {
 	if tune {
 		tuning := described["config"].(object)
 		tuning["description"] = m.GetDescription()
+		if len(m.GetOptions()) > 0 {
+			tuning["options"] = described["options"]
+		}
+		if version, has := described["plugin_version"]; has {
+			tuning["plugin_version"] = version
+		}
 		err := kv(r).addOptions(ctx, m.GetFolder(), tuning)
 		return twice(tuning), err
 	}
@@ -200,7 +209,7 @@ func (r mounts) write(ctx context.Context) (any, error) {
 		if err := r.tune(ctx, m, r.params); err != nil {
 			return nil, err
 		}
-		return nil, r.setMount(ctx, m)
+		return nil, r.setTuned(ctx, m)
 	}
 	m, err := r.record(ctx, path)
 	if err != nil {
@@ -220,12 +229,12 @@ func (r mounts) write(ctx context.Context) (any, error) {
 	disabled := m.GetDisabled()
 	m.Disabled, m.Path = false, strings.Join(slices.Concat(split(r.namespace), path), "/")
 	if disabled {
-		m.Description, m.DefaultLease, m.MaxLease = "", nil, nil
+		m.Description, m.DefaultLease, m.MaxLease, m.Options, m.Settings = "", nil, nil, nil, nil
 	}
 	if err := r.tune(ctx, m, r.object("config")); err != nil {
 		return nil, err
 	}
-	if err = r.setMount(ctx, m); !disabled && is(err, kind.Denied, kind.Unsupported) {
+	if err = r.setTuned(ctx, m); !disabled && is(err, kind.Denied, kind.Unsupported) {
 		r.warn("the mount works without being enabled, but nothing was recorded: %s", kind.Received(err))
 		return nil, nil
 	}
@@ -245,6 +254,14 @@ func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) erro
 			if (*into).AsDuration() > 0 && r.engineAt(ctx, m.GetFolder()) != engines[""] { // in Vault, it sets or limits their lifetime
 				r.warn("%s does not affect certificates: set their lifetime with conclave ca template set --life and --max-life", name)
 			}
+		}
+	}
+	if inert := r.readSettings(m, config); len(inert) > 0 {
+		r.warn("these settings have no effect in Conclave, and are only read back: %s", inert)
+	}
+	for _, option := range m.GetOptions() {
+		if name := option.GetName(); name != fsm.MountExportable && name != fsm.MountClass {
+			r.warn("the option %.60q has no effect in Conclave, and is only read back; exportable and class have one", name)
 		}
 	}
 	ignored := map[string]bool{}

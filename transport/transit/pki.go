@@ -172,9 +172,13 @@ func (r authority) revoke(ctx context.Context) (any, error) {
 	if err := r.strict(); err != nil {
 		return nil, err
 	}
+	order.IgnoreExpired = true // after an error, the Vault Secrets Operator issues another certificate and restarts the pods again
 	reply, err := r.issuers.RevokeIssued(ctx, order)
 	if reply.GetWarning() != "" {
 		r.warn("%s", reply.GetWarning())
+	}
+	if reply.GetIssued() == nil {
+		return nil, err
 	}
 	answer := revocationOf(reply.GetIssued())
 	answer["state"] = "revoked"
@@ -210,7 +214,7 @@ func certificates(revoked bool) handler {
 }
 
 func (r authority) listRoles(ctx context.Context) (any, error) {
-	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name})
+	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name, TemplatesOnly: true})
 	var names []string
 	for _, t := range reply.GetIssuer().GetTemplates() {
 		names = append(names, t.GetName())
@@ -226,7 +230,7 @@ func (r authority) template(ctx context.Context) (*vaultpb.Template, error) {
 
 // templateAndKind also says what the CA issues.
 func (r authority) templateAndKind(ctx context.Context) (_ *vaultpb.Template, issues string, _ error) {
-	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name})
+	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name, TemplatesOnly: true})
 	if err != nil {
 		return nil, "", err
 	}
@@ -263,6 +267,10 @@ func (r authority) readRole(ctx context.Context) (any, error) {
 		"server_flag": may("server"), "client_flag": may("client"), "code_signing_flag": may("code"), "email_protection_flag": may("email"),
 		"ttl": t.GetLife().GetSeconds(), "max_ttl": t.GetMaxLife().GetSeconds(), "policy_identifiers": append([]string{}, t.GetPolicies()...),
 		"key_type": "any", "key_bits": 0, "require_cn": false, "use_csr_sans": true, "generate_lease": false, "no_store": false, "issuer_ref": "default",
+	}
+	if t.GetKeyType() != "" {
+		key := keyTypeNamed(t.GetKeyType())
+		role["key_type"], role["key_bits"] = key.family, key.bits
 	}
 	fields := map[string]string{
 		"O": "organization", "OU": "ou", "C": "country", "ST": "province", "L": "locality",

@@ -104,11 +104,11 @@ func (r sshEngine) sign(ctx context.Context) (any, error) {
 }
 
 func (r sshEngine) issue(ctx context.Context) (any, error) {
-	keyType, bits := cmp.Or(r.text("key_type"), "rsa"), int(r.number("key_bits"))
-	if keyType == "ed25519" { // Vault ignores key_bits here
-		bits = 0
+	asked := keyType{cmp.Or(r.text("key_type"), "rsa"), int(r.number("key_bits"))}
+	if asked.family == "ed25519" { // Vault ignores key_bits here
+		asked.bits = 0
 	}
-	generate := authority(r).generator(keyType, bits)
+	authority(r).generator(asked) // a bad request is refused before any call
 	o, err := r.order(ctx)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (r sshEngine) issue(ctx context.Context) (any, error) {
 	if err := authority(r).mayIssue(ctx, func() error { _, err := r.issuers.IssueSSH(ctx, o); return err }); err != nil {
 		return nil, err
 	}
-	key, err := generate(ctx)
+	key, _, err := authority(r).generate(ctx, asked)
 	if err != nil {
 		return nil, err
 	}

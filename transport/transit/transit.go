@@ -153,6 +153,7 @@ var system = []route{
 	{get, "sys/mounts/?/…", "", by(mounts.read)},
 	{put, "sys/mounts/?/…", mountAction, by(mounts.write)},
 	{remove, "sys/mounts/?/…", mountAction, by(mounts.disable)},
+	{put, "sys/remount", never, refuses(errNoRemount)},
 	{get, "sys/internal/ui/mounts", "", by(mounts.visibleMounts)},
 	{get, "sys/internal/ui/mounts/?/…", "", by(mounts.ofPath)},
 	{put, "sys/leases/renew/…", "", refuses(errNoLease)},
@@ -433,6 +434,7 @@ var (
 	errNoCertificates = invalid("a transit key has no certificate and signs no CSR in Conclave: certify it with conclave ca issue")
 	errNoAgreement    = invalid("derive-key is not supported: agree on a secret with conclave agree and an ecdh-p256 key")
 	errNoCache        = invalid("a mount has no cache of its own: the nodes' settings size the cache of keys")
+	errNoRemount      = invalid("a mount cannot be moved, because its path is part of the names of its keys: enable another mount")
 	errNoLease        = invalid("lease not found: no answer of Conclave has a lease")
 	errNoTokens       = invalid("a token cannot create another one: an administrator runs conclave token create. " +
 		"Terraform needs skip_child_token = true")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -124,6 +125,37 @@ type Revocation struct {
 	Reason              string
 	// ImportedVersion, if not 0, issued the certificate with that serial number before it was imported. It then needs no record.
 	ImportedVersion fsm.Version
+	// IgnoreExpired answers with a warning instead of an error if the certificate has expired, or its serial number is unknown.
+	IgnoreExpired bool
+}
+
+// errMoot makes settled ask the leader too: this node may not have heard of a new certificate yet.
+var errMoot = errors.New("there is nothing to revoke")
+
+// moot is the answer if a certificate has expired or was forgotten, which cannot be told from one that was never issued. lookup is the
+// error of target. The answer has a record only if the certificate was revoked before it expired.
+func (r Revocation) moot(i Issuer, target fsm.Issued, lookup error, now time.Time) (_ Certificate, is bool) {
+	answer := Certificate{Index: i.State.Applied()}
+	switch end := target.NotAfter.Time(); {
+	case lookup == nil && end.Before(now):
+		if had := i.State.Issuers().Issued(i.Key, target.Serial); had != nil && had.Revoked() {
+			answer.Issued = had
+			break
+		}
+		answer.Warning = fmt.Sprintf("certificate %s already expired on %s, so it was not added to the CRL",
+			target.Serial, end.Format(time.RFC3339))
+	case errors.Is(lookup, guard.ErrNotFound) && isSerial(hexSerial(r.Serial)):
+		answer.Warning = fmt.Sprintf("nothing was revoked: %s has no record of the serial number %.60q, and forgets certificates that have "+
+			"already expired. If this one is still valid, as after an import or a restore, revoke it by the certificate itself", i.Key, r.Serial)
+	default:
+		return answer, false
+	}
+	return answer, true
+}
+
+// isSerial accepts what hexSerial makes of a positive number.
+func isSerial(digits string) bool {
+	return digits != "" && strings.Trim(digits, "0123456789abcdef") == ""
 }
 
 // target is the certificate that is meant.
@@ -151,7 +183,7 @@ func (i Issuer) unrecorded(version fsm.Version, serial string) (fsm.Issued, erro
 		return fsm.Issued{}, invalid("version %d of %s is not an imported X.509 CA, so the cluster has a record of all that it issued",
 			version, i.Key)
 	}
-	if serial == "" || strings.Trim(serial, "0123456789abcdef") != "" {
+	if !isSerial(serial) {
 		return fsm.Issued{}, invalid("a serial number must be positive, and in hexadecimal")
 	}
 	// Its public key is unknown too. The stand-in equals that of no other certificate, so a key compromise revokes only this one.
@@ -163,18 +195,32 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	var i Issuer
 	var target fsm.Issued
 	var denied error // the right to revoke those of others
+	var answer Certificate
 	policy.Note(ctx, fsm.ActionOf(fsm.RevokeIssued{}))
 	err := k.settled(ctx, r.Issuer, func(s *fsm.State) (err error) {
 		denied = policy.Authorize(s, c, fsm.ActionOf(fsm.RevokeIssued{}), s.OfKey(r.Issuer))
-		if i, err = issuerOf(s, r.Issuer); err == nil {
+		i, err = issuerOf(s, r.Issuer)
+		found := err == nil
+		if found {
 			target, err = r.target(i)
 		}
-		if own := s.Issuers().Issued(r.Issuer, target.Serial); own == nil || own.By != c.ID {
-			return cmp.Or(denied, err)
+		own := s.Issuers().Issued(r.Issuer, target.Serial)
+		entitled := denied == nil || own != nil && own.By == c.ID
+		// The holder of a forgotten certificate is forgotten too. Anyone who may read the issuer can list what is valid anyway.
+		if r.IgnoreExpired && found && (entitled || policy.Authorize(s, c, fsm.ReadKey, s.OfKey(r.Issuer)) == nil) {
+			var moot bool
+			if answer, moot = r.moot(i, target, err, k.now(ctx)); moot {
+				return errMoot
+			}
+		}
+		if !entitled {
+			return denied
 		}
 		return err
 	})
-	if err != nil {
+	if errors.Is(err, errMoot) {
+		return answer, nil
+	} else if err != nil {
 		return Certificate{}, err
 	}
 	if end := target.NotAfter.Time(); end.Before(k.now(ctx)) {

@@ -7,6 +7,7 @@ import (
 	"crypto/rsa"
 	"crypto/sha256"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -201,7 +202,7 @@ func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.Req
 		t.Life = min(f.life, cmp.Or(t.MaxLife, i.longest()))
 	}
 	t.MaxLife = cmp.Or(t.MaxLife, t.Life)
-	if err := f.template(t); err != nil {
+	if err := cmp.Or(f.template(t), checkKeyType(t, i.Record.Issues)); err != nil {
 		return Issuer{}, invalid("template %.64s: %w", t.Name, err)
 	}
 	if i.Record.Issues == fsm.IssuesX509 && newerNames(t) {
@@ -211,6 +212,20 @@ func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.Req
 		}
 	}
 	return k.change(ctx, c, id, name, fsm.SetTemplate{Key: name, Template: t})
+}
+
+// keyTypes are the keys that Vault's issue endpoint can generate.
+var keyTypes = []string{"ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "ed25519", "rsa-2048", "rsa-3072", "rsa-4096"}
+
+func checkKeyType(t fsm.Template, issues fsm.Issues) error {
+	switch {
+	case t.KeyType == "":
+	case issues == fsm.IssuesJWT:
+		return errors.New("a key type applies only to certificates")
+	case !slices.Contains(keyTypes, t.KeyType):
+		return fmt.Errorf("%.40q is not a key type; use one of %s", t.KeyType, strings.Join(keyTypes, ", "))
+	}
+	return nil
 }
 
 // DeleteTemplate ends a template.

@@ -127,6 +127,9 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 		case !answer.Allowed && answer.wantsFactor:
 			return false, fmt.Errorf("%w: your grant needs a second factor: %s", ErrDenied, fsm.ShowFactor)
 		case !answer.Allowed:
+			if why := Namesake(s, p.ID); why != "" {
+				return false, fmt.Errorf("%w: %s", refusal(d, on), why)
+			}
 			return false, refusal(d, on)
 		}
 		if len(q.On.Scopes) < 2 {
@@ -230,7 +233,8 @@ func permitted(d *fsm.Deed, role fsm.Role, p Principal, on fsm.Resource) bool {
 		return administrator
 	case fsm.Holders:
 		revokes := d.Action == fsm.ActionOf(fsm.RevokeToken{}) || d.Action == fsm.ActionOf(fsm.RevokePasskeys{})
-		if role == fsm.RoleForeign && !revokes && d.Action != fsm.ActionOf(fsm.ResetFactor{}) { // only his authority renews him
+		renewsSession := d.Action == fsm.ActionOf(fsm.RenewToken{}) && p.ByToken() // within the limit that its provider has
+		if role == fsm.RoleForeign && !revokes && !renewsSession && d.Action != fsm.ActionOf(fsm.ResetFactor{}) {
 			return false
 		}
 		return administrator || !custodian && on.Holder == p.ID

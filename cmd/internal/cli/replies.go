@@ -14,8 +14,11 @@ var (
 		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "imported"),
 		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256", "imported"),
 	}
-	templateTable = Layout{ColumnsOf("name", "names", "usages", "max_life"), ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies")}
-	IssuerTable   = Layout{
+	templateTable = Layout{
+		ColumnsOf("name", "names", "usages", "max_life"),
+		ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies", "key_type"),
+	}
+	IssuerTable = Layout{
 		[]Column{At("name"), At("issues"), {"ENDS", EndOf("not_after")}, At("url"), At("imported")},
 		ColumnsOf("name", "issues", "version", "not_after", "url", "imported"),
 	}

@@ -60,6 +60,12 @@ func (k *Keeper) ExchangeToken(ctx context.Context, c policy.Principal, cmd fsm.
 // RenewToken renews the token with an id; without one, the caller's own.
 func (k *Keeper) RenewToken(ctx context.Context, c policy.Principal, request fsm.RequestID, id string) (fsm.Certificate, uint64, error) {
 	id = cmp.Or(id, c.Serial)
+	own := k.plane.State().CertificateRecord(c.Serial)
+	if own != nil && own.Role == fsm.RoleForeign && own.NotAfter.Sub(own.NotBefore) <= own.Token.Terms.TTL {
+		policy.Note(ctx, fsm.ActionOf(fsm.RenewToken{}))
+		return fsm.Certificate{}, 0, fmt.Errorf("%w: your session cannot be renewed, because its provider was added without --renewable-for; "+
+			"log in again", policy.ErrDenied)
+	}
 	done, err := k.orderToken(ctx, c, request, fsm.RenewToken{ID: id})
 	return k.written(id, done, err)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // advice explains why a session lacks the grants that its holder may expect. It is empty once a grant names the identity itself.
@@ -14,14 +15,13 @@ func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSessi
 	}
 	p, called := a.Provider, fsm.Who(a.Name+"/"+open.Name)
 	settings, job := c.projectSettings()
+	first, later := who.FirstHolder()
 	switch {
 	case job && (p.SubjectClaim == "sub" || p.IdentityClaim == "sub") && !groupHasGrant(s, a, open):
 		return []string{fmt.Sprintf("no grant names %s. The claim sub of a CI job differs for each branch, tag and environment; "+
 			"to give all of them one identity, add the provider under a new name with: conclave provider add %s", who, settings)}
-	case strings.HasPrefix(string(who), string(called)+"~"):
-		return []string{fmt.Sprintf("you are %s, and grants for %s do not apply to you, because that name belongs to a different value of the "+
-			"claim %s. If both are the same account or job, add the provider under a new name with a --subject-claim that they share",
-			who, called, p.SubjectClaim)}
+	case later && first == called:
+		return []string{policy.Namesake(s, who.Actor(s.ClusterID()))}
 	}
 	for _, g := range s.Access().Grants() {
 		if !g.Deny && g.Who.Alike(who) && s.Access().Identity(g.Who.Actor(s.ClusterID())) == nil {

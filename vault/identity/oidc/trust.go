@@ -52,8 +52,12 @@ func (l *Logins) Trust(
 	}
 	a, p := &order.Authority, order.Authority.Provider
 	a.MaxLife = cmp.Or(a.MaxLife, DefaultLife)
+	claimGiven := p.SubjectClaim != ""
 	if err := cmp.Or(complete(p), clientSecret.check(given.ClientSecret), discoveryToken.check(given.DiscoveryToken)); err != nil {
 		return 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
+	if err := checkBinding(s, *a, claimGiven); err != nil {
+		return 0, err
 	}
 	if p.ClientSecret, err = l.seal(ctx, s, a.Name, clientSecret, given.ClientSecret); err != nil {
 		return 0, err
@@ -75,6 +79,23 @@ func (l *Logins) Trust(
 	}
 	done, err := l.plane.Order(ctx, c, id, order)
 	return done.Index, err
+}
+
+// checkBinding refuses a change to binding by name that only follows from a forgotten flag, because that change is permanent.
+func checkBinding(s *fsm.State, a fsm.ForeignAuthority, claimGiven bool) error {
+	was := s.Foreign().Authority(a.Name)
+	if !was.CanBindByName(a) {
+		return nil
+	}
+	if !claimGiven {
+		return &control.Refused{Code: fsm.CodeExists, Message: fmt.Sprintf("provider %s identifies its users by the claim %s: pass its "+
+			"--preset or --subject-claim again, or change it permanently to binding by name with --subject-claim %s",
+			a.Name, was.Provider.SubjectClaim, a.Provider.IdentityClaim)}
+	}
+	if r := s.AdmitsBindingByName(); r.Code != fsm.CodeOK {
+		return &control.Refused{Code: fsm.CodeExists, Message: r.Message} // the code with which Apply refuses it
+	}
+	return nil
 }
 
 // complete fills in the defaults, and checks what the state machine does not parse.

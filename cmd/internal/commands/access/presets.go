@@ -24,6 +24,7 @@ type preset struct {
 	scopes                    []string
 	redirect                  string
 	life                      time.Duration
+	renewal                   time.Duration
 	job                       bool // its subject is a project, which many differently named jobs share
 	secret                    bool // its token endpoint demands a client secret
 }
@@ -61,6 +62,7 @@ var presets = []preset{
 	{
 		name: "kubernetes", example: "https://kubernetes.default.svc.cluster.local",
 		subject: "kubernetes.io/serviceaccount/uid", groups: "kubernetes.io/namespace", life: time.Hour,
+		renewal: 24 * time.Hour, // Vault Agent requests every certificate again after each login
 	},
 }
 
@@ -95,6 +97,9 @@ func applyPreset(name string, a *vaultpb.ForeignAuthority, given func(flag strin
 	}
 	if !given("redirect-uri") {
 		p.RedirectUri = preset.redirect
+	}
+	if !given("max-life") && !given("renewable-for") && preset.renewal != 0 {
+		p.RenewableFor = durationpb.New(preset.renewal)
 	}
 	if a.GetMaxLife() == nil && preset.life != 0 {
 		a.MaxLife = durationpb.New(preset.life)

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/identity/oidc"
@@ -43,7 +44,14 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 			}
 			return e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 				req.Authority.Name, req.RequestId = args[0], e.Flags.RequestID
-				if err = e.Show(c.TrustAuthority(cmd.Context(), req)); err == nil {
+				reply, err := c.TrustAuthority(cmd.Context(), req)
+				if kind.Of(err) == kind.Unsupported && p.GetRenewableFor() != nil && !cmd.Flags().Changed("renewable-for") {
+					p.RenewableFor = nil // only the preset asked for it, and the preset must work at every feature level
+					if reply, err = c.TrustAuthority(cmd.Context(), req); err == nil {
+						e.Say("warning: sessions cannot be renewed below feature level 3; repeat this command after conclave level raise")
+					}
+				}
+				if err = e.Show(reply, err); err == nil {
 					warnOfThieves(cmd.Context(), e, c, args[0])
 					warnOfSkippedKeys(cmd.Context(), e, c, args[0])
 				}
@@ -64,7 +72,8 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 	s.StringVar(&f.jwks, "jwks-file", "", "`file` with fixed signing keys, as a JSON Web Key Set or in PEM; - for stdin")
 	s.StringVar(&f.token, "discovery-token-file", "", "`file` with a bearer token for discovery and the signing keys; - for stdin")
 	listflag.Var(s, &p.Scopes, "scope", "scope to request in addition to openid; repeatable")
-	s.StringVar(&p.SubjectClaim, "subject-claim", "", "`claim` whose value is never reassigned to another user (sub if omitted)")
+	s.StringVar(&p.SubjectClaim, "subject-claim", "",
+		"`claim` whose value is never reassigned to another user (sub if omitted); give the identity claim to bind by name")
 	s.StringVar(&p.IdentityClaim, "identity-claim", "", "`claim` that names the user in grants and logs (sub if omitted)")
 	s.BoolVar(&p.TrustEmail, "trust-email", false, "accept an email address as the identity from tokens that lack email_verified")
 	s.StringVar(&p.GroupsClaim, "groups-claim", "", "`claim` that lists the user's groups")
@@ -72,7 +81,9 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 	listflag.LinesVar(s, &f.require, "require", "`claim=value` that every token must have; repeatable")
 	listflag.Var(s, &p.FactorAmr, "factor-amr", "amr values that indicate a second factor (mfa if this flag and --factor-acr are omitted)")
 	listflag.Var(s, &p.FactorAcr, "factor-acr", "acr values that indicate a second factor")
-	s.Var(cli.Period{Into: &req.Authority.MaxLife}, "max-life", "maximum lifetime of a session (8h if omitted)")
+	s.Var(cli.Period{Into: &req.Authority.MaxLife}, "max-life", "maximum lifetime of a session, unless it is renewed (8h if omitted)")
+	s.Var(cli.Period{Into: &p.RenewableFor}, "renewable-for",
+		"how long after its login a session can be renewed, at most 31d (24h with --preset kubernetes, otherwise 0, if omitted)")
 	s.StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	returningFlag(c, req)
 	cli.Required(c, "audience")

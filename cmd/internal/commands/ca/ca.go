@@ -539,6 +539,8 @@ func templateSet(e *cli.Env) *cobra.Command {
 	listflag.LinesVar(c.Flags(), &t.Policies, "policy", "`OID` of a certificate policy; repeatable")
 	c.Flags().BoolVar(&t.Wildcards, "wildcards", false,
 		"allow wildcard certificates, such as *.example.com, if a pattern allows every name that they cover")
+	c.Flags().StringVar(&t.KeyType, "key-type", "",
+		"`algorithm` of the keys that Vault's issue endpoint generates, such as rsa-2048 (default: as the request says)")
 	c.Flags().Var(cli.Period{Into: &t.Life}, "life",
 		"validity period if the request sets none (default: 30d, SSH 8h, tokens 15m; or --max-life if that is shorter)")
 	c.Flags().Var(cli.Period{Into: &t.MaxLife}, "max-life", "longest validity period that can be requested (default: --life)")

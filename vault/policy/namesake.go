@@ -1,0 +1,30 @@
+package policy
+
+import (
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// Namesake explains to a provider's user NAME~N why the grants for NAME do not apply. It is empty for everyone else. It depends only
+// on the caller, so a refusal that includes it reveals nothing about keys.
+func Namesake(s *fsm.State, id fsm.Actor) string {
+	a := s.Foreign().Vouching(id)
+	if a == nil || a.Provider == nil {
+		return ""
+	}
+	who := fsm.WhoOf(id)
+	first, later := who.FirstHolder()
+	if !later {
+		return ""
+	}
+	why := fmt.Sprintf("you are %s, and grants for %s do not apply to you, because that name belongs to a different value of the claim %s",
+		who, first, a.Provider.SubjectClaim)
+	byName, p := *a, *a.Provider
+	byName.Provider, p.SubjectClaim = &p, p.IdentityClaim
+	if !a.CanBindByName(byName) {
+		return why + ". If both are the same account or job, add the provider under a new name with a --subject-claim that they share"
+	}
+	return why + fmt.Sprintf(", as when an account is deleted and recreated. If a recreated account should keep its grants, "+
+		"an administrator can repeat conclave provider add %s with --subject-claim %s", a.Name, p.IdentityClaim)
+}
