@@ -338,6 +338,11 @@ func (c SetKeyClass) apply(x *execution) error {
 	if err := x.need("", is.Approval(DeedOf(CreateKey{}).Approval)); err != nil { // else a key is made in another class, and moved
 		return err
 	}
+	if is.HardwareOnly && k.hasImportedSecret() {
+		if err := is.admitImported(x); err != nil {
+			return err
+		}
+	}
 	moved := k
 	moved.Class = is.Name
 	if err := cmp.Or(x.usable(is.Name), x.keepLockdowns(&k, &moved), x.state.cluster.Hold.keep(x, &k, &moved), x.demandIf(x.state.Access().widens(was.Name, is.Name), approveGrant)); err != nil {
@@ -394,7 +399,9 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 			add(v.Version, "export", "its material is exportable")
 		}
 		if c.HardwareOnly && v.MadeInSoftware && !s.cluster.Dev {
-			add(v.Version, "hardware_only", "its material was generated in an HSM token without a hardware boundary")
+			if why := c.refusesOrigin(s, k, &v); why != "" {
+				add(v.Version, "hardware_only", why)
+			}
 		}
 		if kind := k.Kind(); kind.HandedOut() && !c.Export {
 			add(v.Version, "export", "it is "+kind.Noun+", which is handed out to clients")

@@ -126,7 +126,7 @@ func (c ExecuteDue) rotate(x *execution, k Key, detail string) error {
 	if len(k.Versions) >= MaxVersions {
 		return refuse(CodeLimit, "key %s has %d versions, which is the limit: create another key", k.Name, MaxVersions)
 	}
-	if err := k.checkRotation(x, c.Material); err != nil {
+	if err := k.checkRotation(x, c.Material, origin{public: k.PublicOnly}); err != nil {
 		return err
 	}
 	k.addVersion(x, c.Material, 0, "key.rotate", origin{}, detail)

@@ -165,7 +165,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := x.state.CountKeys().room(); err != nil {
 		return err
 	}
-	if err := c.Material.check(x, c.Algorithm, c.Class, from.public); err != nil || c.Name.Own() { // the cluster's own keys are used by whoever can
+	if err := c.Material.check(x, c.Algorithm, c.Class, from); err != nil || c.Name.Own() { // the cluster's own keys are used by whoever can
 		return err
 	}
 	return x.usableEverywhere(c.Algorithm, c.Class)
@@ -205,12 +205,12 @@ type Material struct {
 
 // check checks a new version: its form, the class's rules, and the master generation. Of a public one there is nothing to wrap, and nothing that
 // hardware could keep.
-func (m Material) check(x *execution, algorithm, class string, public bool) error {
+func (m Material) check(x *execution, algorithm, class string, from origin) error {
 	c, err := x.state.Classes().known(class)
 	if err != nil {
 		return err
 	}
-	if public {
+	if from.public {
 		err = m.validPublic(algorithm)
 	} else {
 		err = validMaterial(algorithm, m)
@@ -221,7 +221,7 @@ func (m Material) check(x *execution, algorithm, class string, public bool) erro
 	switch {
 	case !c.allows(algorithm):
 		return c.errAlgorithm(algorithm)
-	case public:
+	case from.public:
 		return nil
 	case m.Exportable && !c.Export:
 		return invalid("class %s does not allow exports, and the material is exportable", c.Name)
@@ -230,6 +230,8 @@ func (m Material) check(x *execution, algorithm, class string, public bool) erro
 	case !x.state.Opens(m.Generation):
 		return refuse(CodeConflict, "the material is wrapped under master key generation %d, but the current generation is %d: try again",
 			m.Generation, x.state.cluster.MasterGeneration)
+	case c.HardwareOnly && from.elsewhere() && x.state.FeatureLevel() >= admissionLevel:
+		return c.admitImported(x)
 	case c.HardwareOnly && !m.HardwareSafe && !x.state.cluster.Dev:
 		return refuse(CodeUnsupported, "class %s is for hardware only, and the material was generated in an HSM token without a hardware "+
 			"boundary", c.Name)

@@ -88,7 +88,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 			return err
 		}
 	}
-	if err := k.checkRotation(x, c.Material); err != nil {
+	if err := k.checkRotation(x, c.Material, from); err != nil {
 		return err
 	}
 	if from.elsewhere() {
@@ -118,13 +118,13 @@ func (k Key) refuseTwin(m Material) error {
 
 // checkRotation checks a further version's material. Exportability is decided when a key is made, and lost for good: no rotation brings it. Whoever
 // made the material read an older state, so it is made again.
-func (k Key) checkRotation(x *execution, m Material) error {
+func (k Key) checkRotation(x *execution, m Material, from origin) error {
 	if k.PublicOnly { // first, because a partner's stolen key is not ours to make anew
 		if err := k.refuseTwin(m); err != nil {
 			return err
 		}
 	}
-	if err := m.check(x, k.Algorithm, k.Class, k.PublicOnly); err != nil {
+	if err := m.check(x, k.Algorithm, k.Class, from); err != nil {
 		return err
 	}
 	if err := x.usableEverywhere(k.Algorithm, k.Class); err != nil {

@@ -19,7 +19,7 @@ const (
 	FormECDH Form = "ecdh-p256+x963kdf-sha256+aes256-kwp" // keywrap.WrapECDH; CKM_ECDH_AES_KEY_WRAP
 )
 
-// Forms that cloud key managers take. A recipient with an RSA key has one of them only if ParseRecipient is asked for it.
+// Forms that cloud key managers and some devices take. A recipient with an RSA key has one of them only if ParseRecipient is asked for it.
 const (
 	// FormRSASHA1 is FormRSA with SHA-1 in OAEP and in MGF1 (keywrap.WrapRSASHA1). OAEP does not need a collision-resistant hash.
 	FormRSASHA1 Form = "rsa-oaep-sha1+aes256-kwp"
@@ -28,17 +28,17 @@ const (
 )
 
 // shortForms are the names that users type.
-var shortForms = map[string]Form{"rsa-aes": FormRSA, "ecdh": FormECDH}
+var shortForms = map[string]Form{"rsa-aes": FormRSA, "rsa-aes-sha1": FormRSASHA1, "ecdh": FormECDH}
 
 // FormNames lists the short names.
-func FormNames() []string { return []string{"rsa-aes", "ecdh"} }
+func FormNames() []string { return []string{"rsa-aes", "rsa-aes-sha1", "ecdh"} }
 
 // ParseForm finds a form by its name, long or short. ErrInput.
 func ParseForm(name string) (Form, error) {
 	if f, ok := shortForms[name]; ok {
 		return f, nil
 	}
-	if f := Form(name); f == FormRSA || f == FormECDH {
+	if f := Form(name); f == FormRSA || f == FormRSASHA1 || f == FormECDH {
 		return f, nil
 	}
 	return "", fmt.Errorf("%w: a form of wrapping %.64q; there are %v", ErrInput, name, FormNames())
@@ -126,11 +126,11 @@ func (r Recipient) ECDH() *ecdh.PublicKey { return r.ecdh }
 // Fingerprint names the key: SHA-256 of its SubjectPublicKeyInfo.
 func (r Recipient) Fingerprint() [sha256.Size]byte { return sha256.Sum256(r.spki) }
 
-// NoExport is the refusal of a token that is no keyuse.Exporter. The device would have to unwrap under wrap-export into what it can wrap
-// again, and wrap that to a key from outside; of the mechanisms for it, SoftHSM has none.
+// ErrNotExportable refuses the export of a version that is wrapped under the master's key for keys that stay.
+var ErrNotExportable = fmt.Errorf("%w: this version was created without --exportable and can never be exported; create a new key with "+
+	"--exportable", ErrInput)
+
+// NoExport is the refusal of a token that is no keyuse.Exporter.
 func NoExport(t Token) error {
-	info := t.Info()
-	return fmt.Errorf("%w: exporting from a %s token (%s): it requires CKM_RSA_AES_KEY_WRAP or CKM_ECDH_AES_KEY_WRAP with SHA-256, "+
-		"which this release does not use (SoftHSM has CKM_RSA_PKCS_OAEP with SHA-1 only)",
-		ErrUnsupported, info.Backend, info.Model)
+	return fmt.Errorf("%w: exporting from %s", ErrUnsupported, t.Info().Model)
 }

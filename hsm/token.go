@@ -69,6 +69,7 @@ type Info struct {
 	Library      string // version of the library or module behind it
 	Serial       string // stable for the life of the token
 	HardwareSafe bool   // true only where a hardware boundary keeps keys from the host
+	Opaque       bool   // the host never sees the material that it imports, so an import needs the public key: see NeedsPublicKey
 	Derives      bool   // its AES keys can be used as a keyuse.Deriver
 }
 

@@ -54,6 +54,7 @@ var mayImport = map[string]permits{
 		"cmd/internal/token":                   "opens the token that the configuration names",
 		"cmd/internal/recovery/wallets.go":     "unwraps wallets' keys for their custodians",
 		"cmd/internal/commands/keys/import.go": "checks a user's key file with the token's own parser, before an import key is spent",
+		"cmd/internal/cli/importkey.go":        "checks a user's key for a device, which cannot, and computes its public key",
 		"hsm/pkcs11":                           "probes a device with sample keys",
 		"vault/vaulttest":                      "gives test clusters their tokens",
 	},

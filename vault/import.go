@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -37,6 +37,9 @@ type importKeyQuery struct {
 	Name      fsm.KeyName      `cbor:"name"`
 	Algorithm hsm.Algorithm    `cbor:"algorithm"`
 	Form      hsm.Form         `cbor:"form"`
+	// InDevice lets a PKCS #11 device make the import key. With AnyForm, the device chooses the form.
+	InDevice bool `cbor:"in_device,omitempty"`
+	AnyForm  bool `cbor:"any_form,omitempty"`
 }
 
 // CreateImportKey makes a one-time import key, for a key that is to be called name: in this node's HSM, or, if that cannot or has no place, in that of the first
@@ -44,16 +47,38 @@ type importKeyQuery struct {
 // no HSM can; hsm.ErrSealed; ErrImportKeys where there is no place.
 //
 // Without an algorithm it is an open one, for programs that ask before they say what they bring; name is a folder then. Those may ask often, and get the same one.
+//
+// An empty form is hsm.FormRSA, or what a device has. Soft tokens are asked before devices, because clients that were written for soft
+// tokens neither follow the answer's form nor send a public key.
 func (ks *Keys) CreateImportKey(ctx context.Context, c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form) (ImportKey, error) {
-	q := importKeyQuery{Caller: c, Name: name, Algorithm: alg, Form: form}
+	q := importKeyQuery{Caller: c, Name: name, Algorithm: alg, Form: cmp.Or(form, hsm.FormRSA), AnyForm: form == ""}
 	if alg == "" {
 		if err := ks.mayImport(ctx, q); err != nil {
 			return ImportKey{}, err
 		}
-		if k := ks.openKey(ctx, c); k.Form == form && k.ExpiresAt.Sub(ks.plane.Now()) > importKeyLife/2 {
+		if k := ks.openKey(ctx, c); (k.Form == q.Form || k.InDevice && q.AnyForm) && k.ExpiresAt.Sub(ks.plane.Now()) > importKeyLife/2 {
 			return k, nil
 		}
 	}
+	k, err := ks.importKeyAnywhere(ctx, q)
+	if errors.Is(err, hsm.ErrUnsupported) { // of at least one node, as every device answers
+		q.InDevice = true
+		return ks.importKeyAnywhere(ctx, q)
+	}
+	return k, err
+}
+
+// CreateAnyImportKey is CreateImportKey for a client that can wrap for every token, so that this node's device can be used.
+// A soft token uses the form.
+func (ks *Keys) CreateAnyImportKey(
+	ctx context.Context, c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form,
+) (ImportKey, error) {
+	return ks.importKeyAnywhere(ctx, importKeyQuery{
+		Caller: c, Name: name, Algorithm: alg, Form: cmp.Or(form, hsm.FormRSA), InDevice: true, AnyForm: true,
+	})
+}
+
+func (ks *Keys) importKeyAnywhere(ctx context.Context, q importKeyQuery) (ImportKey, error) {
 	k, err := ks.importKeyHere(ctx, q)
 	if err == nil || !control.TryAnother(err) {
 		return k, err
@@ -98,14 +123,14 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	if err := ks.imports.full(q.Caller.ID); err != nil {
 		return ImportKey{}, err
 	}
-	key, err := ks.newImportKey(ctx, q.Form)
+	key, err := ks.newImportKey(ctx, q)
 	if err != nil {
 		return ImportKey{}, fmt.Errorf("making an import key on node %s (%s): %w", ks.plane.Node, ks.model, err)
 	}
 	h := &heldImport{
 		ImportKey: ImportKey{
-			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: q.Form, PublicKey: key.PublicKey(),
-			ExpiresAt: ks.plane.Now().Add(importKeyLife).UTC(), Index: ks.plane.Applied(),
+			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: key.Form(), PublicKey: key.PublicKey(),
+			ExpiresAt: ks.plane.Now().Add(importKeyLife).UTC(), Index: ks.plane.Applied(), InDevice: ks.token.Info().Opaque,
 		},
 		owner: q.Caller, key: key, deadline: time.Now().Add(importKeyLife),
 	}
@@ -119,12 +144,23 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	return h.ImportKey, nil
 }
 
-func (ks *Keys) newImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey, error) {
+func (ks *Keys) newImportKey(ctx context.Context, q importKeyQuery) (hsm.ImportKey, error) {
 	token, ok := ks.token.(hsm.Importer)
 	if !ok {
 		return nil, hsm.NoImport(ks.token)
 	}
-	return token.NewImportKey(ctx, form)
+	if ks.token.Info().Opaque {
+		if !q.InDevice {
+			return nil, fmt.Errorf("%w: a soft token is asked for, and this is a PKCS #11 device", hsm.ErrUnsupported)
+		}
+		if err := hsm.Imports(ks.token, q.Algorithm); err != nil {
+			return nil, err
+		}
+		if q.AnyForm {
+			q.Form = ""
+		}
+	}
+	return token.NewImportKey(ctx, q.Form)
 }
 
 // importQuery asks the node that holds an import key for the material of the key's first version, or of its next one.
@@ -137,6 +173,14 @@ type importQuery struct {
 	Wrapped    []byte           `cbor:"wrapped"`
 	Exportable bool             `cbor:"exportable"` // what the key is to be
 	Next       bool             `cbor:"next"`
+	Form       hsm.Form         `cbor:"form,omitempty"` // in which the client says that it wrapped
+}
+
+// Wrapped is material on its way in.
+type Wrapped struct {
+	ImportKey string   // its id; empty: the caller's open one
+	Bytes     []byte   // see hsm.ImportKey
+	Form      hsm.Form // empty: the import key's
 }
 
 // digest is of what the holder makes the material of.
@@ -152,20 +196,27 @@ type imported struct {
 	From     string       `cbor:"from"` // the import key
 }
 
+// storedIn reports whether the key has this version.
+func (m *imported) storedIn(s *fsm.State, name fsm.KeyName) bool {
+	k := s.KeyRecord(name)
+	return k != nil && k.VersionRecord(m.Version) != nil
+}
+
 // Import makes the key n of material wrapped to an import key, which any node may be given: the one that holds it unwraps and checks. The
 // import key is spent by that, whatever comes of it; the same request id repeats the first outcome.
-func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, importKey string, wrapped []byte) (fsm.Key, uint64, error) {
+func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, w Wrapped) (fsm.Key, uint64, error) {
 	n.Labels = sorted(ks.plane.State().NormalLabels(n.Labels))
 	if err := ks.mayCreate(ctx, c, importAction, n); err != nil {
 		return fsm.Key{}, 0, err
 	}
 	made, err := ks.askHolder(ctx, importQuery{
-		Caller: c, RequestID: id, ImportKey: importKey, Name: n.Name, Algorithm: n.Algorithm, Wrapped: wrapped, Exportable: n.Exportable,
+		Caller: c, RequestID: id, ImportKey: w.ImportKey, Name: n.Name, Algorithm: n.Algorithm, Wrapped: w.Bytes, Form: w.Form,
+		Exportable: n.Exportable,
 	})
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	r, err := ks.plane.Write(ctx, c, id, []any{n, importKey, sha256.Sum256(wrapped)}, fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From})
+	r, err := ks.plane.Write(ctx, c, id, []any{n, w.ImportKey, sha256.Sum256(w.Bytes)}, fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From})
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -173,7 +224,7 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 }
 
 // ImportVersion is Import for the next version of a key that was imported. alg may be empty.
-func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, alg hsm.Algorithm, importKey string, wrapped []byte) (fsm.Key, uint64, error) {
+func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, alg hsm.Algorithm, w Wrapped) (fsm.Key, uint64, error) {
 	cmd := fsm.ImportVersion{Next: fsm.RotateKey{Name: name}}
 	if err := ks.plane.Authorize(ctx, c, fsm.ActionOf(cmd), ks.plane.State().Concerned(cmd)); err != nil {
 		return fsm.Key{}, 0, err
@@ -190,12 +241,15 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 	case maker != c.ID && maker.Role() != fsm.RoleAdministrator && k.Exports(ks.plane.State().Classes().Record(k.Class)): // he may have taken the name to get this secret
 		return fsm.Key{}, 0, fmt.Errorf("%w: key %s was made by %s, and is exportable; import under another name, or forbid its export first (conclave key update --never-exportable)", control.ErrInvalid, name, fsm.WhoOf(maker))
 	}
-	made, err := ks.askHolder(ctx, importQuery{Caller: c, RequestID: id, ImportKey: importKey, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Wrapped: wrapped, Next: true})
+	made, err := ks.askHolder(ctx, importQuery{
+		Caller: c, RequestID: id, ImportKey: w.ImportKey, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Wrapped: w.Bytes, Form: w.Form,
+		Next: true,
+	})
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
 	cmd.Next.ID, cmd.Next.Version, cmd.Next.Material, cmd.ImportKey = made.ID, made.Version, made.Material, made.From
-	r, err := ks.plane.Write(ctx, c, id, []any{name, importKey, sha256.Sum256(wrapped)}, cmd)
+	r, err := ks.plane.Write(ctx, c, id, []any{name, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -242,12 +296,16 @@ func (ks *Keys) importHere(ctx context.Context, q importQuery) (imported, error)
 	if err != nil {
 		return imported{}, err
 	}
+	if err := h.fits(q); err != nil {
+		return imported{}, err
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.request == "" {
 		return ks.spend(ctx, h, q)
 	}
-	if h.request == q.RequestID && h.asked == q.digest() && h.outcome != nil {
+	// A new request gets the outcome too while that is not in the catalog, so that an approval needs no second visit to an offline machine.
+	if h.asked == q.digest() && h.outcome != nil && (h.request == q.RequestID || !h.outcome.storedIn(s, q.Name)) {
 		return *h.outcome, nil
 	}
 	if h.request == q.RequestID && h.failure != "" { // the client repeats by itself what looked like a passing fault
@@ -256,8 +314,7 @@ func (ks *Keys) importHere(ctx context.Context, q importQuery) (imported, error)
 	return imported{}, fmt.Errorf("%w: another request has used this import key, and each works only once; make a new one with: conclave key import-key create", control.ErrInvalid)
 }
 
-// spend makes the one attempt; the lock of h is held. Imported material existed outside an HSM, so it never counts as made in hardware, and classes
-// for hardware only refuse it.
+// spend makes the one attempt; the lock of h is held. Imported material existed outside an HSM, so it never counts as made in hardware.
 func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (imported, error) {
 	b := hsm.Binding{ClusterID: ks.plane.ClusterID(), KeyID: string(newKeyID()), Version: 1, Algorithm: q.Algorithm, Exportable: q.Exportable}
 	if q.Next {
@@ -283,153 +340,4 @@ func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (import
 		Generation: w.Binding.Generation, Exportable: w.Binding.Exportable, PublicKey: w.Binding.PublicKey, Blob: w.Blob, MAC: w.MAC, Alias: w.Alias,
 	}}
 	return *h.outcome, nil
-}
-
-const (
-	// importKeyLife is how long an import key waits for its material: enough to carry a file to the machine that has it, and to the
-	// officer who brings it.
-	importKeyLife = time.Hour
-	// maxImportKeys bounds those that wait for their material in one token: each costs memory there and seconds of a processor.
-	maxImportKeys = 16
-	// spareImportKeys more may wait, each of an identity that has no other here: else one who may import could keep everybody from it, hour after hour.
-	// Each administrator has one beyond that, because he may have to import a stolen key in order to report it.
-	spareImportKeys = 48
-	// maxOutcomes bounds the used ones that are remembered, some 5 KiB each; the oldest is forgotten first.
-	maxOutcomes = 1000
-)
-
-// ImportKey is what a client wraps material to. Its private half is in the token of Node only, for one import of Name with Algorithm; an open one has no Algorithm, and takes any key.
-type ImportKey struct {
-	ID        string        `cbor:"id"` // NODE/UUID
-	Node      fsm.NodeID    `cbor:"node"`
-	Name      fsm.KeyName   `cbor:"name"`
-	Algorithm hsm.Algorithm `cbor:"algorithm"`
-	Form      hsm.Form      `cbor:"form"`       // of wrapping
-	PublicKey []byte        `cbor:"public_key"` // DER SubjectPublicKeyInfo
-	ExpiresAt time.Time     `cbor:"expires_at"`
-	Index     uint64        `cbor:"index"` // of that node's state when it was made
-}
-
-// importKeys are those of this node: in memory only, so a restart or a seal order ends them.
-type importKeys struct {
-	mu   sync.Mutex
-	held map[string]*heldImport
-}
-
-// heldImport is one, before its import and after it: the outcome stays until it expires, so that a client who lost the answer gets it by
-// the same request.
-type heldImport struct {
-	ImportKey
-	owner    policy.Principal
-	key      hsm.ImportKey
-	deadline time.Time // by the monotonic clock: the wall clock may be set back
-	used     bool      // with importKeys.mu: it waits no more
-
-	mu      sync.Mutex // one import at a time
-	request fsm.RequestID
-	asked   [sha256.Size]byte // what that request was for
-	outcome *imported
-	failure string // why it has none
-}
-
-func (k *importKeys) full(owner fsm.Actor) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.roomLocked(owner)
-}
-
-func (k *importKeys) roomLocked(owner fsm.Actor) error {
-	waiting, has := 0, false
-	for _, h := range k.held {
-		if !h.used {
-			waiting++
-			has = has || h.owner.ID == owner
-		}
-	}
-	if has && waiting >= maxImportKeys || waiting >= maxImportKeys+spareImportKeys && owner.Role() != fsm.RoleAdministrator {
-		return fmt.Errorf("%w: this node has %d unused ones, which is the limit; use them, or wait until they expire (%s after they were made)",
-			control.ErrImportKeys, waiting, importKeyLife)
-	}
-	return nil
-}
-
-// spend makes room for another one.
-func (k *importKeys) spend(h *heldImport) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	h.used = true
-	used, oldest := 0, h
-	for _, other := range k.held {
-		if other.used {
-			used++
-			if other.deadline.Before(oldest.deadline) {
-				oldest = other
-			}
-		}
-	}
-	if used > maxOutcomes {
-		delete(k.held, oldest.ID)
-	}
-}
-
-func (k *importKeys) put(h *heldImport) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if err := k.roomLocked(h.owner.ID); err != nil {
-		return err
-	}
-	if k.held == nil {
-		k.held = map[string]*heldImport{}
-	}
-	k.held[h.ID] = h
-	return nil
-}
-
-// find gives the import key of a query to whom it was made for, and for what.
-func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	h, found := k.held[q.ImportKey]
-	switch {
-	case !found || !now.Before(h.deadline) || h.owner.ID != q.Caller.ID:
-		return nil, fmt.Errorf("%w: you have no import key %.100q on this node. An import key works once, expires after %s, and is lost when the node is sealed or restarted; make a new one with: conclave key import-key create",
-			guard.ErrNotFound, q.ImportKey, importKeyLife)
-	case h.Algorithm != "" && (h.Name != q.Name || h.Algorithm != q.Algorithm):
-		return nil, fmt.Errorf("%w: this import key is only for key %s with algorithm %s", control.ErrInvalid, h.Name, h.Algorithm)
-	}
-	return h, nil
-}
-
-// open is the newest open one that waits for its owner's material; zero if there is none.
-func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, h := range k.held {
-		if h.Algorithm == "" && h.owner.ID == owner && !h.used && time.Now().Before(h.deadline) && h.ExpiresAt.After(newest.ExpiresAt) {
-			newest = h.ImportKey
-		}
-	}
-	return newest, nil
-}
-
-// drop destroys those that are to go.
-func (k *importKeys) drop(gone func(*heldImport) bool) {
-	k.mu.Lock()
-	var dropped []*heldImport
-	for id, h := range k.held {
-		if gone(h) {
-			delete(k.held, id)
-			dropped = append(dropped, h)
-		}
-	}
-	k.mu.Unlock()
-	for _, h := range dropped {
-		h.key.Destroy()
-	}
-}
-
-// forgetImportKeys destroys what expired, and on a sealed node everything.
-func (ks *Keys) forgetImportKeys() {
-	sealed, now := !ks.seal.Holds(), time.Now()
-	ks.imports.drop(func(h *heldImport) bool { return sealed || !now.Before(h.deadline) })
 }

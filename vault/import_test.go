@@ -38,7 +38,7 @@ func (w cluster) importKey(p *vaulttest.Node, name fsm.KeyName) (vault.ImportKey
 }
 
 func bringAs(p *vaulttest.Node, ctx context.Context, c policy.Principal, id fsm.RequestID, n vault.NewKey, k vault.ImportKey, wrapped []byte) (fsm.Key, error) {
-	key, _, err := p.Keys.Import(ctx, c, id, n, k.ID, wrapped)
+	key, _, err := p.Keys.Import(ctx, c, id, n, vault.Wrapped{ImportKey: k.ID, Bytes: wrapped})
 	return key, err
 }
 
@@ -226,4 +226,21 @@ func TestImportExport(t *testing.T) {
 	if got, err := keywrap.UnwrapECDH(private, out.Wrapped); err != nil || string(got) != string(secret) {
 		t.Errorf("another key came out: %v", err)
 	}
+}
+
+// TestAnImportKeySurvivesWhatTheClientCanCorrect: a wrong form spends nothing, and a refused command can be repeated with the same file.
+func TestAnImportKeySurvivesWhatTheClientCanCorrect(t *testing.T) {
+	w := start(t)
+	p, n := w.Node("n1"), vault.NewKey{Name: "pan", Algorithm: hsm.HMACSHA256, Class: "missing"}
+	k, wrapped := w.importKey(p, n.Name)
+	other := vault.Wrapped{ImportKey: k.ID, Bytes: wrapped, Form: hsm.FormRSASHA1}
+	if _, _, err := p.Keys.Import(t.Context(), w.Admin, vaulttest.Request(), n, other); !strings.Contains(fmt.Sprint(err), "takes the form") {
+		t.Errorf("another form: %v", err)
+	}
+	if _, err := bringAs(p, t.Context(), w.Admin, vaulttest.Request(), n, k, wrapped); !strings.Contains(fmt.Sprint(err), "missing") {
+		t.Errorf("an unknown class: %v", err)
+	}
+	n.Class = ""
+	_, err := bringAs(p, t.Context(), w.Admin, vaulttest.Request(), n, k, wrapped)
+	w.must(err)
 }

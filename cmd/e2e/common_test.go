@@ -55,7 +55,7 @@ func TestCommon(t *testing.T) {
 		return
 	}
 	inTurn(t, c)
-	t.Run("TheManualOfEveryDay", func(t *testing.T) { everyDay(t, c) }) // SoftHSM takes no imports
+	t.Run("TheManualOfEveryDay", func(t *testing.T) { everyDay(t, c) })
 	t.Run("TheManualOfFilesAndBulk", func(t *testing.T) { filesAndBulk(t, c) })
 	t.Run("TheManualOfReports", func(t *testing.T) { reports(t, c) })
 }

@@ -14,15 +14,18 @@ import (
 // inAndOut: a key of openssl's comes in through one node, is used at another, and leaves through a third, to openssl, which finds the key that it made.
 func inAndOut(t *testing.T, c *devCluster) {
 	i := slices.IndexFunc(c.nodes, func(n *member) bool { return n.hsm != "softhsm" })
+	if device := slices.IndexFunc(c.nodes, func(n *member) bool { return n.hsm == "softhsm" }); device >= 0 {
+		intoADevice(t, c, c.nodes[device])
+	}
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 	withOpenssl(t, "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:3072", "-out", path("bank.key"))
 	withOpenssl(t, "pkey", "-in", path("bank.key"), "-pubout", "-out", path("bank.pem"))
 	withOpenssl(t, "pkey", "-pubin", "-in", path("bank.pem"), "-outform", "DER", "-out", path("bank.der"))
 	bank := fmt.Sprintf("%x", sha256.Sum256(read(t, path("bank.der"))))
-	if i < 0 { // no token here takes or hands out material, and each says why
+	if i < 0 { // no token here has the usual form, and each says why
 		c.admin.ok(t, "key", "create", "moved/a", "--algorithm", "ecdsa-p256", "--exportable")
-		o := c.admin.refuses(t, 2, "CKM_RSA_AES_KEY_WRAP", "key", "export", "moved/a", "--to", path("bank.pem"), "--fingerprint", bank, "--out", path("w"))
+		o := c.admin.refuses(t, 2, "--form rsa-oaep-sha1", "key", "export", "moved/a", "--to", path("bank.pem"), "--fingerprint", bank, "--out", path("w"))
 		for _, n := range c.nodes {
 			if !strings.Contains(o.errors, "node "+n.id) {
 				t.Errorf("the refusal does not name %s: %s", n.id, o.errors)

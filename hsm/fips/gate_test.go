@@ -120,7 +120,7 @@ func TestGateOfImports(t *testing.T) {
 		t.Errorf("garbage: %v", err)
 	}
 	_, err = fips.Gate(bare{token}).NewImportKey(t.Context(), hsm.FormRSA)
-	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "CKM_RSA_AES_KEY_WRAP") {
+	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), token.Info().Model) {
 		t.Errorf("a backend that cannot: %v", err)
 	}
 }
@@ -161,7 +161,7 @@ func TestGateOfExports(t *testing.T) {
 		t.Errorf("an approved key: %d bytes, %v", len(out), err)
 	}
 	_, err = fips.Gate(bare{token}).Export(t.Context(), made(hsm.AES256GCM), to)
-	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "CKM_RSA_AES_KEY_WRAP") {
+	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), token.Info().Model) {
 		t.Errorf("a backend that cannot: %v", err)
 	}
 }

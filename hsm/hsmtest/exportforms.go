@@ -44,7 +44,7 @@ func testExportForms(t *testing.T, r *rig) {
 			case err != nil:
 				t.Errorf("%s: %v", what, err)
 			default:
-				if got, err := unwrap(wrapped); equals(t, what, got, material, err) != nil {
+				if got, err := unwrap(wrapped); equals(t, what, r.unpadded(got, material), material, err) != nil {
 					t.Errorf("%s: %v", what, err)
 				}
 			}

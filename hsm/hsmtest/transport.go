@@ -5,6 +5,7 @@ import (
 	"crypto/ecdh"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"testing"
@@ -14,7 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// RunTransport runs what a backend owes that is an hsm.Importer and a keyuse.Exporter: key material on its way in and out, in both forms.
+// RunTransport runs what a backend owes that is an hsm.Importer and a keyuse.Exporter: key material on its way in and out, in each of its forms.
 func RunTransport(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port)) {
 	for _, c := range []struct {
 		name string
@@ -23,6 +24,8 @@ func RunTransport(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port)
 		{"import", testImport},
 		{"import once", testImportOnce},
 		{"import refusals", testImportRefusals},
+		{"import proves the pair", testImportProvesThePair},
+		{"nothing else leaves", testNothingElseLeaves},
 		{"export", testExport},
 		{"export in the clouds' forms", testExportForms},
 		{"export refusals", testExportRefusals},
@@ -31,7 +34,16 @@ func RunTransport(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port)
 	}
 }
 
-var forms = []hsm.Form{hsm.FormRSA, hsm.FormECDH}
+// forms are those in which the token imports and exports: all for a soft token, and for a device the one that it chooses.
+func (r *rig) forms(t *testing.T) []hsm.Form {
+	t.Helper()
+	if !r.token.Info().Opaque {
+		return []hsm.Form{hsm.FormRSA, hsm.FormECDH, hsm.FormRSASHA1}
+	}
+	k := r.importKey(t, "")
+	defer k.Destroy()
+	return []hsm.Form{k.Form()}
+}
 
 func (r *rig) importKey(t *testing.T, form hsm.Form) hsm.ImportKey {
 	t.Helper()
@@ -50,15 +62,19 @@ func (r *rig) importKey(t *testing.T, form hsm.Form) hsm.ImportKey {
 // wrapTo wraps material to an import key, as its owner does.
 func wrapTo(t *testing.T, k hsm.ImportKey, form hsm.Form, material []byte) []byte {
 	t.Helper()
-	to, err := hsm.ParseRecipient(k.PublicKey(), form)
-	if err != nil {
-		t.Fatalf("the import key: %v", err)
+	public, err := x509.ParsePKIXPublicKey(k.PublicKey())
+	if err != nil || k.Form() != form {
+		t.Fatalf("the import key has the form %s, want %s: %v", k.Form(), form, err)
 	}
 	var wrapped []byte
-	if form == hsm.FormRSA {
-		wrapped, err = keywrap.WrapRSA(to.RSA(), material)
+	if public, isRSA := public.(*rsa.PublicKey); isRSA && form == hsm.FormRSASHA1 { // a test's device may have a smaller key than a Recipient
+		wrapped, err = keywrap.WrapRSASHA1(public, material)
+	} else if isRSA {
+		wrapped, err = keywrap.WrapRSA(public, material)
 	} else {
-		wrapped, err = keywrap.WrapECDH(to.ECDH(), material)
+		var to hsm.Recipient
+		to, _ = hsm.ParseRecipient(k.PublicKey(), form) // a zero Recipient does not wrap
+		wrapped, err = to.Wrap(material)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -79,6 +95,7 @@ func (r *rig) materialOf(t *testing.T, alg hsm.Algorithm) ([]byte, hsm.WrappedKe
 
 // testImport: the very key that went out comes in, and rests as a generated one does, under the master that was asked for.
 func testImport(t *testing.T, r *rig) {
+	forms := r.forms(t)
 	for i, alg := range r.transportable(t) {
 		material, k := r.materialOf(t, alg)
 		for j, form := range forms {
@@ -102,17 +119,25 @@ func (r *rig) importOne(t *testing.T, form hsm.Form, material []byte, k hsm.Wrap
 	alg, key := k.Binding.Algorithm, r.importKey(t, form)
 	b := binding(alg)
 	b.Exportable = exportable
-	w, err := key.Import(t.Context(), b, wrapTo(t, key, form, material))
+	wrapped := wrapTo(t, key, form, material)
+	if r.token.Info().Opaque && hsm.NeedsPublicKey(alg, wrapped) != nil {
+		wrapped = hsm.AppendPublicKey(wrapped, k.Binding.PublicKey)
+	}
+	w, err := key.Import(t.Context(), b, wrapped)
 	if err != nil {
 		t.Errorf("%s by %s: %v", alg, form, err)
 		return
 	}
-	kek := r.master.Wrap
+	kek, otherKEK := r.master.Wrap, r.master.WrapExport
 	if exportable {
-		kek = r.master.WrapExport
+		kek, otherKEK = otherKEK, kek
+	}
+	other, _ := keywrap.Wrap(otherKEK, material)
+	if alias := sha256.Sum256(other); !alg.Asymmetric() && !bytes.Equal(w.Alias, alias[:]) {
+		t.Errorf("%s by %s: its alias would not identify a compromised copy", alg, form)
 	}
 	again, err := keywrap.Unwrap(kek, w.Blob)
-	if err != nil || !bytes.Equal(again, material) {
+	if err != nil || !bytes.Equal(r.unpadded(again, material), material) {
 		t.Errorf("%s by %s: wrapped as other material than came in (%v)", alg, form, err)
 	}
 	b.Generation, b.PublicKey = r.master.Generation, k.Binding.PublicKey
@@ -127,6 +152,7 @@ func (r *rig) importOne(t *testing.T, form hsm.Form, material []byte, k hsm.Wrap
 // testImportOnce: after a success, after a failure, after Destroy and after a seal there is no further attempt.
 func testImportOnce(t *testing.T, r *rig) {
 	secret, b := bytes.Repeat([]byte{7}, 32), binding(hsm.AES256GCM)
+	forms := r.forms(t)
 	for _, form := range forms {
 		for what, first := range map[string]func(hsm.ImportKey, []byte) error{
 			"a success": func(k hsm.ImportKey, wrapped []byte) error {
@@ -152,8 +178,8 @@ func testImportOnce(t *testing.T, r *rig) {
 			is(t, string(form)+": after "+what, err, hsm.ErrClosed)
 		}
 	}
-	k := r.importKey(t, hsm.FormECDH)
-	wrapped := wrapTo(t, k, hsm.FormECDH, secret)
+	k := r.importKey(t, forms[0])
+	wrapped := wrapTo(t, k, forms[0], secret)
 	if err := r.token.Seal(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
@@ -167,14 +193,17 @@ func testImportRefusals(t *testing.T, r *rig) {
 	secret := bytes.Repeat([]byte{7}, 32)
 	elsewhere := binding(hsm.AES256GCM)
 	elsewhere.ClusterID = "another"
-	for i, form := range forms {
-		other := forms[1-i]
+	for _, form := range r.forms(t) {
+		other := hsm.FormECDH
+		if form == other {
+			other = hsm.FormRSA
+		}
 		k := r.importKey(t, form)
 		_, err := k.Import(t.Context(), elsewhere, wrapTo(t, k, form, secret))
 		is(t, string(form)+": for another cluster", err, hsm.ErrInput)
 		for what, wrapped := range map[string][]byte{
 			"nothing": nil, "zeros": make([]byte, 65+40), "too much": make([]byte, hsm.MaxImport+1),
-			"the other form": wrapTo(t, r.importKey(t, other), other, secret), "a short secret": nil,
+			"the other form": wrapToAnother(t, other, secret), "a short secret": nil,
 			"another key's": wrapToAnother(t, form, secret),
 		} {
 			k := r.importKey(t, form)
@@ -194,7 +223,7 @@ func testImportRefusals(t *testing.T, r *rig) {
 // wrapToAnother wraps to a key of the suite's own.
 func wrapToAnother(t *testing.T, form hsm.Form, material []byte) []byte {
 	t.Helper()
-	if form == hsm.FormRSA {
+	if form != hsm.FormECDH {
 		wrapped, err := keywrap.WrapRSA(&privateRSA(t, 1).PublicKey, material)
 		if err != nil {
 			t.Fatal(err)
@@ -245,43 +274,55 @@ func Recipient(t *testing.T, public any) hsm.Recipient {
 	return r
 }
 
-// testExport: what comes out is what went in, of every algorithm, in both forms.
-func testExport(t *testing.T, r *rig) {
-	rsaKey := privateRSA(t, 0)
-	ecKey, err := ecdh.P256().GenerateKey(rand.Reader)
+// recipientOf returns a recipient for a form, and the function that unwraps what it gets.
+func recipientOf(t *testing.T, form hsm.Form) (hsm.Recipient, func([]byte) ([]byte, error)) {
+	t.Helper()
+	if form == hsm.FormECDH {
+		key, err := ecdh.P256().GenerateKey(rand.Reader)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return Recipient(t, key.PublicKey()), func(wrapped []byte) ([]byte, error) { return keywrap.UnwrapECDH(key, wrapped) }
+	}
+	key, unwrap := privateRSA(t, 0), keywrap.UnwrapRSA
+	if form == hsm.FormRSASHA1 {
+		unwrap = keywrap.UnwrapRSASHA1
+	}
+	to, err := hsm.ParseRecipient(Recipient(t, &key.PublicKey).PublicKey(), form)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, alg := range r.transportable(t) {
-		material, k := r.materialOf(t, alg)
-		byRSA, err := r.export(t, k, Recipient(t, &rsaKey.PublicKey))
-		if err != nil {
-			t.Errorf("%s by RSA: %v", alg, err)
-			continue
-		}
-		byEC, err := r.export(t, k, Recipient(t, ecKey.PublicKey()))
-		if err != nil {
-			t.Errorf("%s by ECDH: %v", alg, err)
-			continue
-		}
-		got, err := keywrap.UnwrapRSA(rsaKey, byRSA)
-		if equals(t, string(alg)+" by RSA", got, material, err) != nil {
-			t.Errorf("%s by RSA: %v", alg, err)
-		}
-		got, err = keywrap.UnwrapECDH(ecKey, byEC)
-		if equals(t, string(alg)+" by ECDH", got, material, err) != nil {
-			t.Errorf("%s by ECDH: %v", alg, err)
+	return to, func(wrapped []byte) ([]byte, error) { return unwrap(key, wrapped) }
+}
+
+// unpadded removes the zeros with which a device may fill PKCS #8 to whole blocks before it wraps.
+func (r *rig) unpadded(got, material []byte) []byte {
+	if n := len(material); r.token.Info().Opaque && len(got) > n && len(got) < n+8 && len(bytes.Trim(got[n:], "\x00")) == 0 {
+		return got[:n]
+	}
+	return got
+}
+
+// testExport: what comes out is what went in, of every algorithm, in every form.
+func testExport(t *testing.T, r *rig) {
+	for _, form := range r.forms(t) {
+		to, unwrap := recipientOf(t, form)
+		for _, alg := range r.transportable(t) {
+			material, k := r.materialOf(t, alg)
+			got, err := r.export(t, k, to)
+			if err == nil {
+				got, err = unwrap(got)
+			}
+			if equals(t, string(alg)+" by "+string(form), r.unpadded(got, material), material, err) != nil {
+				t.Errorf("%s by %s: %v", alg, form, err)
+			}
 		}
 	}
 }
 
 // testExportRefusals: what was not made exportable, also if somebody says it was, what is not bound, and a sealed token.
 func testExportRefusals(t *testing.T, r *rig) {
-	key, err := ecdh.P256().GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	to := Recipient(t, key.PublicKey())
+	to, _ := recipientOf(t, r.forms(t)[0])
 	kept, good := r.keyFor(t, hsm.AES256GCM, false), r.keyFor(t, hsm.AES256GCM, true)
 	forged, renamed, old := kept, good, good
 	forged.Binding.Exportable = true
@@ -309,6 +350,6 @@ func testExportRefusals(t *testing.T, r *rig) {
 	if err := r.token.Seal(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
-	_, err = r.export(t, good, to)
+	_, err := r.export(t, good, to)
 	is(t, "sealed", err, hsm.ErrSealed)
 }

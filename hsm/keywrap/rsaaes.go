@@ -58,6 +58,15 @@ func wrapRSA(h hash.Hash, public *rsa.PublicKey, plaintext []byte) ([]byte, erro
 // UnwrapRSA inverts WrapRSA. Every failure is ErrUnwrap, and the inner layer is tried whether or not the outer one opened, so that neither text
 // nor clock tells which layer failed (Manger 2001). The caller wipes what it gets.
 func UnwrapRSA(private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
+	return unwrapRSA(sha256.New(), private, wrapped)
+}
+
+// UnwrapRSASHA1 inverts WrapRSASHA1, and fails as UnwrapRSA does.
+func UnwrapRSASHA1(private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
+	return unwrapRSA(sha1.New(), private, wrapped)
+}
+
+func unwrapRSA(h hash.Hash, private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
 	size := private.Size()
 	if len(wrapped) <= size {
 		return nil, ErrUnwrap
@@ -67,7 +76,7 @@ func UnwrapRSA(private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
 	if _, err := rand.Read(kek); err != nil { // what the inner layer is tried with if the outer one fails
 		return nil, ErrUnwrap
 	}
-	ephemeral, err := rsa.DecryptOAEP(sha256.New(), nil, private, wrapped[:size], nil)
+	ephemeral, err := rsa.DecryptOAEP(h, nil, private, wrapped[:size], nil)
 	defer clear(ephemeral)
 	opened := err == nil && len(ephemeral) == ephemeralSize
 	if opened {

@@ -199,6 +199,15 @@ func (a *algorithm) transitCopy() template {
 	).with(a.rights()...)
 }
 
+// passingCopy is that of a key on its way into the device or out of it. It can be wrapped, and nothing else.
+func (a *algorithm) passingCopy() template {
+	t := a.classAndType().with(attr(p11.CKA_TOKEN, false), attr(p11.CKA_PRIVATE, true)).with(rewrapTemplate()...)
+	if a.isPair() {
+		return t.with(privateUsage()...)
+	}
+	return t.with(usage()...)
+}
+
 // transitTemplate is that of a new key, which lives until it is wrapped: extractable, or it could not be, and good for nothing
 // else.
 func (a *algorithm) transitTemplate() template {

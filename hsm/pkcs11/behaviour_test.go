@@ -49,7 +49,7 @@ func TestConformanceOfSimulatedDevices(t *testing.T) {
 	}
 	for _, modes := range [][]string{
 		{"IV_IN_PARAMETERS", "ONLY_12_BYTE_IVS", "GCM_LIMIT=16000", "NO_ECDH", "STRICT_PUBLIC_KEYS"},
-		{"IV_APPENDED=16", "SENSITIVE_DERIVED"},
+		{"IV_APPENDED=16", "SENSITIVE_DERIVED", "OAEP_SHA256"},
 		{"IV_APPENDED=12", "OBJECTS=20"},
 	} {
 		t.Run(modes[0], func(t *testing.T) {
@@ -61,6 +61,7 @@ func TestConformanceOfSimulatedDevices(t *testing.T) {
 				token, _ := createOn(t, module)
 				return token, token
 			}, traits...)
+			runTransport(t, module)
 		})
 	}
 }
@@ -71,13 +72,17 @@ func TestFindings(t *testing.T) {
 		t.Skip("slow")
 	}
 	for mode, differs := range map[string]func(*pkcs11.Findings){
-		"IV_IN_PARAMETERS":   func(f *pkcs11.Findings) { f.IV = "12 bytes, written to the parameters by the device" },
-		"IV_APPENDED=12":     func(f *pkcs11.Findings) { f.IV = "12 bytes, appended by the device" },
-		"IV_APPENDED=16":     func(f *pkcs11.Findings) { f.IV = "16 bytes, appended by the device" },
-		"ONLY_12_BYTE_IVS":   func(f *pkcs11.Findings) { f.OpensLongIV = false },
-		"GCM_LIMIT=16000":    func(f *pkcs11.Findings) { f.MaxBytes, f.MaxAADBytes = 16000, 16000 },
-		"NO_ECDH":            func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
-		"SENSITIVE_DERIVED":  func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
+		"IV_IN_PARAMETERS":  func(f *pkcs11.Findings) { f.IV = "12 bytes, written to the parameters by the device" },
+		"IV_APPENDED=12":    func(f *pkcs11.Findings) { f.IV = "12 bytes, appended by the device" },
+		"IV_APPENDED=16":    func(f *pkcs11.Findings) { f.IV = "16 bytes, appended by the device" },
+		"ONLY_12_BYTE_IVS":  func(f *pkcs11.Findings) { f.OpensLongIV = false },
+		"GCM_LIMIT=16000":   func(f *pkcs11.Findings) { f.MaxBytes, f.MaxAADBytes = 16000, 16000 },
+		"NO_ECDH":           func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
+		"SENSITIVE_DERIVED": func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
+		"OAEP_SHA256": func(f *pkcs11.Findings) {
+			f.ImportForms, f.ExportForms = []string{string(hsm.FormRSA)}, []string{string(hsm.FormRSA)}
+		},
+		"NO_OAEP":            func(f *pkcs11.Findings) { f.ImportForms, f.ExportForms = []string{}, []string{} },
 		"STRICT_PUBLIC_KEYS": func(f *pkcs11.Findings) { f.StrictPublicKeys = true },
 	} {
 		t.Run(mode, func(t *testing.T) {
@@ -90,6 +95,7 @@ func TestFindings(t *testing.T) {
 			want := pkcs11.Findings{
 				Firmware: got.Firmware, Checks: got.Checks, KeyWrap: "CKM_AES_KEY_WRAP_PAD", SecretImport: "C_CreateObject", ExchangeKey: "device",
 				IV: "12 bytes, chosen by the caller", OpensLongIV: true, MaxBytes: hsm.MaxMessage + hsm.MaxAAD, MaxAADBytes: hsm.MaxAAD,
+				ImportForms: []string{string(hsm.FormRSASHA1)}, ExportForms: []string{string(hsm.FormRSASHA1)},
 			}
 			differs(&want)
 			if diff := cmp.Diff(want, got); diff != "" {

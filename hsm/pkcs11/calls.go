@@ -302,6 +302,7 @@ func (f functions) wrap(s p11.SessionHandle, mech uint, kek, key p11.ObjectHandl
 	if r != 0 {
 		return nil, named("C_WrapKey", r)
 	}
+	defer clear(out) // see wrapImported
 	return bytes.Clone(out[:min(n, maxWrapped)]), nil
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
 // SetReserved sets pReserved of C_Initialize for the module at path, until the process ends.
@@ -74,6 +75,47 @@ func InitializeHalf(opt Options, soPIN []byte) (err error) {
 	return m.initToken(slot.id, soPIN, opt.Label)
 }
 
+// SmallImportKeys makes import keys quick to generate.
+func (t *Token) SmallImportKeys() { t.importBits = smallestRSA }
+
+// DropOutbound leaves the stored master as a release without exports wrote it.
+func (t *Token) DropOutbound() error {
+	s, err := t.turns.Current()
+	if err != nil {
+		return err
+	}
+	return s.own(func(w p11.SessionHandle) error { return t.module.destroyTransit(w, s.outbound) })
+}
+
+// Loot is what a caller who is logged in gets out of the device. It unwraps each blob under every object, asking for an extractable key,
+// and then wraps every object under a key that it knows.
+func (t *Token) Loot(blobs ...[]byte) (secrets [][]byte, err error) {
+	l, m, known := t.link.Load(), t.module, make([]byte, keySize)
+	a, _ := lookup(hsm.HMACSHA256)
+	err = t.administrative(func(w p11.SessionHandle) error {
+		objects, err := m.search(w, nil)
+		if err != nil {
+			return err
+		}
+		for _, kek := range slices.Clone(objects) {
+			for _, blob := range blobs {
+				if o, err := m.ctx.UnwrapKey(w, l.pad.mechanism(), kek, blob, a.passingCopy()); err == nil {
+					objects = append(objects, o)
+				}
+			}
+		}
+		kek, err := l.importSecret(w, masterTemplate(labelTrial, nil, false, p11.CKK_AES).with(usage(p11.CKA_WRAP)...), known)
+		for _, o := range objects {
+			if wrapped, err := m.wrap(w, l.pad.number, kek, o); err == nil {
+				secret, _ := keywrap.Unwrap(known, wrapped)
+				secrets = append(secrets, secret)
+			}
+		}
+		return err
+	})
+	return secrets, err
+}
+
 // OnStep is told before each change of what the token keeps; an error stops it there, as a crash would.
 func (t *Token) OnStep(step func(string) error) { t.step = step }
 
@@ -112,7 +154,7 @@ func (t *Token) MasterFlags() (map[string]map[string]bool, error) {
 		return nil, err
 	}
 	all := make(map[string]map[string]bool)
-	for label, object := range map[string]p11.ObjectHandle{labelWrap: s.wrap, labelExport: s.export, labelBind: s.bind} {
+	for label, object := range map[string]p11.ObjectHandle{labelWrap: s.wrap, labelExport: s.export, labelBind: s.bind, "outbound": s.outbound} {
 		all[label] = make(map[string]bool)
 		for name, which := range names {
 			on, err := t.module.flag(s.handle, object, which)
@@ -141,8 +183,12 @@ func (t *Token) PlantRecord(value []byte) error {
 // SwapMaster puts another key in the place of a kept master object, with every attribute right.
 func (t *Token) SwapMaster(label string) error {
 	return t.administrative(func(w p11.SessionHandle) error {
+		s, err := t.turns.Current()
+		if err != nil {
+			return err
+		}
 		found, err := t.module.search(w, masterSearch(label))
-		if err != nil || len(found) != 1 {
+		if found = slices.DeleteFunc(found, func(o p11.ObjectHandle) bool { return o == s.outbound }); err != nil || len(found) != 1 {
 			return fmt.Errorf("%d objects %s: %w", len(found), label, err)
 		}
 		tag, err := t.module.attribute(w, found[0], p11.CKA_ID)
@@ -157,7 +203,8 @@ func (t *Token) SwapMaster(label string) error {
 		if err := scratch.createMasters(other, tag, true); err != nil {
 			return err
 		}
-		for other, o := range map[string]p11.ObjectHandle{labelWrap: scratch.wrap, labelExport: scratch.export, labelBind: scratch.bind} {
+		for other, o := range map[string]p11.ObjectHandle{labelWrap: scratch.wrap, labelExport: scratch.export, labelBind: scratch.bind,
+			nameOutbound: scratch.outbound} {
 			if other != label {
 				if err := t.module.ctx.DestroyObject(w, o); err != nil {
 					return err

@@ -10,16 +10,18 @@ const SealInstead = "use the device to seal the embedded token's keystore instea
 
 // Findings describe how a device behaves, and whether a node can run on it. They contain no key, PIN, label or serial number.
 type Findings struct {
-	Firmware         string  `json:"firmware"`
-	KeyWrap          string  `json:"key_wrap"`
-	SecretImport     string  `json:"secret_import"`
-	IV               string  `json:"gcm_iv"`
-	OpensLongIV      bool    `json:"gcm_opens_16_byte_iv"`
-	MaxBytes         int     `json:"gcm_max_bytes"` // of plaintext and associated data together
-	MaxAADBytes      int     `json:"gcm_max_aad_bytes"`
-	StrictPublicKeys bool    `json:"strict_public_keys"`
-	ExchangeKey      string  `json:"exchange_key"` // "device" or "software"
-	Checks           []Check `json:"checks"`
+	Firmware         string   `json:"firmware"`
+	KeyWrap          string   `json:"key_wrap"`
+	SecretImport     string   `json:"secret_import"`
+	ImportForms      []string `json:"import_forms"`
+	ExportForms      []string `json:"export_forms"`
+	IV               string   `json:"gcm_iv"`
+	OpensLongIV      bool     `json:"gcm_opens_16_byte_iv"`
+	MaxBytes         int      `json:"gcm_max_bytes"` // of plaintext and associated data together
+	MaxAADBytes      int      `json:"gcm_max_aad_bytes"`
+	StrictPublicKeys bool     `json:"strict_public_keys"`
+	ExchangeKey      string   `json:"exchange_key"` // "device" or "software"
+	Checks           []Check  `json:"checks"`
 }
 
 // Check is the result of trying one thing that a node does with its device.

@@ -30,11 +30,17 @@ type oaepHash struct {
 	hash      crypto.Hash
 	mech, mgf uint
 	name      string
+	form      hsm.Form // of an import or export with this hash
 }
 
 // oaepHashes are tried in their order: SoftHSM has SHA-1 only, which is sound in OAEP, and which some FIPS modes refuse.
 var oaepHashes = []oaepHash{
-	{crypto.SHA256, p11.CKM_SHA256, p11.CKG_MGF1_SHA256, "SHA-256"}, {crypto.SHA1, p11.CKM_SHA_1, p11.CKG_MGF1_SHA1, "SHA-1"},
+	{crypto.SHA256, p11.CKM_SHA256, p11.CKG_MGF1_SHA256, "SHA-256", hsm.FormRSA},
+	{crypto.SHA1, p11.CKM_SHA_1, p11.CKG_MGF1_SHA1, "SHA-1", hsm.FormRSASHA1},
+}
+
+func (h oaepHash) mechanism() []*p11.Mechanism {
+	return []*p11.Mechanism{p11.NewMechanism(p11.CKM_RSA_PKCS_OAEP, p11.NewOAEPParams(h.mech, h.mgf, p11.CKZ_DATA_SPECIFIED, nil))}
 }
 
 const labelImportPair = "conclave-import-pair"
@@ -66,7 +72,7 @@ func (l *link) learnImport(w p11.SessionHandle) error {
 		return err
 	}
 	refused := faults{fmt.Errorf("as plain bytes: %w", err)}
-	e, err := l.newImportPair(l.root)
+	e, err := l.newImportPair(l.root, smallestRSA, nil) // what every device has, and enough for what this process knows
 	if err != nil {
 		return fmt.Errorf("the device cannot import a secret key: %w", append(refused, err))
 	}
@@ -80,25 +86,24 @@ func (l *link) learnImport(w p11.SessionHandle) error {
 	return fmt.Errorf("the device cannot import a secret key: %w", refused)
 }
 
-// newImportPair makes the pair. 2048 bits are what every device has, and enough for what this process knows.
-func (l *link) newImportPair(w p11.SessionHandle) (*importPair, error) {
+// newImportPair makes a pair whose private key can only unwrap, with further restrictions.
+func (l *link) newImportPair(w p11.SessionHandle, bits int, restrictions template) (*importPair, error) {
 	m := l.token.module
 	public, private, err := l.generatePair(w, p11.CKM_RSA_PKCS_KEY_PAIR_GEN, template{
 		attr(p11.CKA_TOKEN, false), attr(p11.CKA_LABEL, labelImportPair), attr(p11.CKA_WRAP, true),
-		attr(p11.CKA_MODULUS_BITS, 2048), attr(p11.CKA_PUBLIC_EXPONENT, big.NewInt(rsaExponent).Bytes()),
+		attr(p11.CKA_MODULUS_BITS, bits), attr(p11.CKA_PUBLIC_EXPONENT, big.NewInt(rsaExponent).Bytes()),
 	}, template{
 		attr(p11.CKA_TOKEN, false), attr(p11.CKA_PRIVATE, true), attr(p11.CKA_LABEL, labelImportPair),
 		attr(p11.CKA_SENSITIVE, true), attr(p11.CKA_EXTRACTABLE, false),
-	}.with(privateUsage(p11.CKA_UNWRAP)...))
+	}.with(privateUsage(p11.CKA_UNWRAP)...).with(restrictions...))
 	if err != nil {
 		return nil, fmt.Errorf("CKM_RSA_PKCS_KEY_PAIR_GEN: %w", err)
 	}
 	modulus, err := m.attribute(w, public, p11.CKA_MODULUS)
-	if err != nil {
-		return nil, err
+	if err = errors.Join(err, m.destroyTransit(w, public)); err != nil {
+		return nil, errors.Join(err, m.destroyTransit(w, private))
 	}
-	e := &importPair{private: private, public: &rsa.PublicKey{N: new(big.Int).SetBytes(modulus), E: rsaExponent}}
-	return e, m.destroyTransit(w, public)
+	return &importPair{private: private, public: &rsa.PublicKey{N: new(big.Int).SetBytes(modulus), E: rsaExponent}}, nil
 }
 
 func (e *importPair) unwrap(m *module, w p11.SessionHandle, t template, value []byte) (p11.ObjectHandle, error) {
@@ -106,7 +111,6 @@ func (e *importPair) unwrap(m *module, w p11.SessionHandle, t template, value []
 	if err != nil {
 		return 0, errors.Join(hsm.ErrInput, err)
 	}
-	params := p11.NewOAEPParams(e.oaep.mech, e.oaep.mgf, p11.CKZ_DATA_SPECIFIED, nil)
-	object, err := m.ctx.UnwrapKey(w, []*p11.Mechanism{p11.NewMechanism(p11.CKM_RSA_PKCS_OAEP, params)}, e.private, sealed, t)
+	object, err := m.ctx.UnwrapKey(w, e.oaep.mechanism(), e.private, sealed, t)
 	return object, check("C_UnwrapKey", err)
 }

@@ -23,6 +23,7 @@ import (
 //	keep:   masters → record (from now on the new one counts) → remove older records → remove masters that no record names
 //	forget: remove records, the oldest first, so that none comes back to life → remove masters
 //
+// A fourth object, for exports, is written with the masters (see outboundTag).
 // What a crash leaves over is removed when the token is opened, and by the next import.
 
 const (
@@ -171,7 +172,7 @@ func (t *Token) removeMasters(w p11.SessionHandle, except []byte) error {
 			if err != nil {
 				return fmt.Errorf("looking for stored masters: %w", err)
 			}
-			if except != nil && bytes.Equal(tag, except) {
+			if except != nil && (bytes.Equal(tag, except) || bytes.Equal(tag, outboundTag(except))) {
 				continue
 			}
 			if err := t.remove(w, label, o); err != nil {
@@ -212,9 +213,11 @@ func (t *Token) restore(ctx context.Context, l *link, r *record) (*session, erro
 		err = s.verifyRecord(ctx, r)
 	}
 	if err == nil { // what was imposed on an object of the token must have survived the restart
-		err = s.enforced(
-			target{labelWrap, s.wrap, r.Wrap.Blob}, target{labelExport, s.export, r.Export.Blob}, target{labelBind, s.bind, nil},
-		)
+		targets := []target{{labelWrap, s.wrap, r.Wrap.Blob}, {labelExport, s.export, r.Export.Blob}, {labelBind, s.bind, nil}}
+		if s.outbound != 0 {
+			targets = append(targets, target{nameOutbound, s.outbound, r.Export.Blob})
+		}
+		err = s.enforced(targets...)
 		if errors.Is(err, errNotEnforced) {
 			err = t.refused(err)
 		}
@@ -243,7 +246,7 @@ func (s *session) adoptKept(h p11.SessionHandle, tag []byte) error {
 		}
 		*object = found[0]
 	}
-	return nil
+	return s.adoptOutbound(h, tag)
 }
 
 // verifyRecord: cluster, generation and index of the unsealing are as they were written under this master.

@@ -153,7 +153,7 @@ func TestForgettingTwo(t *testing.T) {
 	for n := range 2 {
 		token, opt := create(t)
 		importInto(t, token, 1, persistence(1))
-		crashAt(token, 4) // three masters and the record
+		crashAt(token, 5) // three masters, the outbound key and the record
 		is(t, "an import cut off after its record", token.ImportMaster(t.Context(), testMaster(t, 2), persistence(2)), errCrash)
 		crashAt(token, n)
 		is(t, "forgetting cut off", token.Seal(t.Context(), true), errCrash)

@@ -81,4 +81,5 @@ func TestMastersOfAnotherDevice(t *testing.T) {
 		closeAtEnd(t, token)
 		return token, token
 	}, hsmtest.DeviceParsesPKCS8, hsmtest.OnlyMasters)
+	runTransport(t, module)
 }

@@ -86,7 +86,11 @@ func (k *masterKeys) load(l *link, m *hsm.Master, labels []string, wrapping temp
 func (s *session) createMasters(m *hsm.Master, tag []byte, keep bool) error {
 	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, unwrapTemplate())
 	defer release()
-	return s.load(s.link, m, masterLabels(), usage(p11.CKA_WRAP, p11.CKA_UNWRAP).with(s.link.pad.only(), restrict), tag, keep, s.own)
+	wrapping := usage(p11.CKA_WRAP, p11.CKA_UNWRAP).with(s.link.pad.only(), restrict)
+	if err := s.load(s.link, m, masterLabels(), wrapping, tag, keep, s.own); err != nil {
+		return err
+	}
+	return s.createOutbound(m, tag, keep)
 }
 
 // newCanary is made in Go, so that device and Go check each other.

@@ -31,6 +31,7 @@ type module struct {
 	rsa struct {
 		mu   sync.Mutex
 		rows map[string]hsm.Capability
+		oaep map[string]oaepSupport
 	}
 
 	users       int // guarded by modules.mu, as are the next three

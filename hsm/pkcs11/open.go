@@ -265,6 +265,7 @@ func (m *module) describe(found slotOf) hsm.Info {
 	model := printable(found.token.ManufacturerID) + " " + printable(found.token.Model)
 	return hsm.Info{
 		Backend: "pkcs11", Model: strings.TrimSpace(model), Library: m.library(), Serial: printable(found.token.SerialNumber),
+		Opaque:       true,
 		HardwareSafe: found.slot.Flags&p11.CKF_HW_SLOT != 0 && !isSoftware(model, m.info.LibraryDescription, m.info.ManufacturerID),
 	}
 }

@@ -55,8 +55,14 @@ func (t *Token) probe(ctx context.Context, l *link) error {
 	if t.capabilities != nil {
 		return nil
 	}
+	if t.oaep, err = s.probeOAEP(); err != nil {
+		return err
+	}
 	for _, id := range hsm.Algorithms() {
 		row := s.probeOnce(ctx, id)
+		if _, err := t.oaep.in.find(""); err != nil && row.Can.Has(hsm.CanImport) {
+			row.Can, row.Missing = row.Can&^hsm.CanImport, fmt.Sprintf("import: %v", err)
+		}
 		if row.Missing != "" {
 			t.log.Warn("the token lacks an algorithm", "algorithm", id, "missing", row.Missing)
 		}
@@ -326,12 +332,12 @@ func (s *session) probeEnforcement(ctx context.Context) error {
 		return fmt.Errorf("%s to unwrap an AES-256 key: %w", s.link.pad, err)
 	}
 	defer s.destroyObject(object)
-	if err := s.loosen(s.wrap, s.export, s.bind, object); err != nil {
+	if err := s.loosen(s.wrap, s.export, s.bind, s.outbound, object); err != nil {
 		return err
 	}
 	return s.enforced(
 		target{"wrap", s.wrap, blob}, target{"wrap-export", s.export, exportable},
-		target{"bind", s.bind, nil}, target{"an unwrapped key", object, nil},
+		target{"bind", s.bind, nil}, target{"an unwrapped key", object, nil}, target{nameOutbound, s.outbound, exportable},
 	)
 }
 
@@ -421,9 +427,14 @@ func (s *session) attacksByMaster(w p11.SessionHandle, o target) []string {
 		})
 		return err
 	}
+	leaves := attempt{"CKA_UNWRAP_TEMPLATE: an extractable key can be unwrapped under " + o.name, nil}
+	if o.object == s.outbound { // its keys are extractable, but must not be readable
+		leaves = attempt{"CKA_UNWRAP_TEMPLATE: a readable, extractable key can be unwrapped under " + o.name, unwrap(false, true)}
+	} else {
+		leaves.err = unwrap(true, true)
+	}
 	return succeeded(
-		attempt{"CKA_UNWRAP_TEMPLATE: a readable key can be unwrapped under " + o.name, unwrap(false, false)},
-		attempt{"CKA_UNWRAP_TEMPLATE: an extractable key can be unwrapped under " + o.name, unwrap(true, true)},
+		attempt{"CKA_UNWRAP_TEMPLATE: a readable key can be unwrapped under " + o.name, unwrap(false, false)}, leaves,
 		attempt{"CKA_ENCRYPT: " + o.name + " encrypts", m.ctx.EncryptInit(w, mechanism(p11.CKM_AES_ECB), o.object)},
 		attempt{"CKA_DECRYPT: " + o.name + " decrypts", m.ctx.DecryptInit(w, mechanism(p11.CKM_AES_ECB), o.object)},
 		attempt{"CKA_ALLOWED_MECHANISMS: " + o.name + " wraps by CKM_AES_KEY_WRAP", s.link.wrapsTransit(w, o.object, p11.CKM_AES_KEY_WRAP)},

@@ -31,6 +31,7 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 		Firmware: fmt.Sprintf("%d.%d", info.FirmwareVersion.Major, info.FirmwareVersion.Minor),
 		KeyWrap:  l.pad.name, SecretImport: "C_CreateObject", IV: l.iv.name, OpensLongIV: l.noLongNonce == nil, ExchangeKey: "device",
 		MaxBytes: cmp.Or(t.info.GCM.Limit, hsm.MaxMessage+hsm.MaxAAD), MaxAADBytes: cmp.Or(t.info.GCM.AADLimit, hsm.MaxAAD),
+		ImportForms: t.oaep.in.forms(), ExportForms: t.oaep.out.forms(),
 	}
 	if l.importPair != nil {
 		f.SecretImport = "CKM_RSA_PKCS_OAEP with " + l.importPair.oaep.name

@@ -31,6 +31,11 @@ type session struct {
 	masterKeys
 	canary       canary // of wrap: what the device must be able to unwrap
 	exportCanary canary // of export
+	// outbound has the value of export, and unwraps to keys that can be wrapped again (export.go). It is 0 for a master that a release
+	// without exports stored.
+	outbound p11.ObjectHandle
+
+	imports importSession
 }
 
 // sealedSession stands for "no master": it refuses everything.
@@ -53,6 +58,7 @@ func (l *link) newSession() (*session, error) {
 
 // close ends the session, which destroys its objects. Kept masters are objects of the token and stay.
 func (s *session) close() {
+	s.imports.close(s.link)
 	s.mu.Lock()
 	s.link.closeSession(s.handle)
 	s.mu.Unlock()

@@ -53,8 +53,11 @@ type Token struct {
 	identity     *identity
 	exchange     *exchange
 	capabilities []hsm.Capability
+	oaep         oaepSupport
 
 	step func(string) error // told before each change of what the token keeps; tests stop it there
+	// importBits replaces the constant of that name in tests, which make many import keys.
+	importBits int
 }
 
 // Info implements hsm.Token.

@@ -79,10 +79,12 @@ var nodeObjects = []string{
 }
 
 // masterObjects come to them for an open master that is not kept.
-var masterObjects = []string{"session conclave-bind", "session conclave-wrap", "session conclave-wrap-export"}
+var masterObjects = []string{"session conclave-bind", "session conclave-wrap", "session conclave-wrap-export", "session conclave-wrap-export"}
 
 // keptObjects come to them for one kept master.
-var keptObjects = []string{"token conclave-bind", "token conclave-kept-master", "token conclave-wrap", "token conclave-wrap-export"}
+var keptObjects = []string{
+	"token conclave-bind", "token conclave-kept-master", "token conclave-wrap", "token conclave-wrap-export", "token conclave-wrap-export",
+}
 
 func wantObjects(t *testing.T, token *pkcs11.Token, when string, want ...[]string) {
 	t.Helper()
@@ -137,6 +139,7 @@ func TestMasterAttributes(t *testing.T) {
 	wrapping := map[string]bool{"CKA_SENSITIVE": true, "CKA_PRIVATE": true, "CKA_WRAP": true, "CKA_UNWRAP": true}
 	want := map[string]map[string]bool{
 		"conclave-wrap": wrapping, "conclave-wrap-export": wrapping,
+		"outbound":      {"CKA_SENSITIVE": true, "CKA_PRIVATE": true, "CKA_UNWRAP": true},
 		"conclave-bind": {"CKA_SENSITIVE": true, "CKA_PRIVATE": true, "CKA_SIGN": true, "CKA_VERIFY": true},
 	}
 	token, _ := create(t)
@@ -388,7 +391,7 @@ func TestOpeningChangesNothing(t *testing.T) {
 		}
 		return kept
 	}
-	if want, got := onToken(before), onToken(after); len(want) != 5+1+3+3 || fmt.Sprint(got) != fmt.Sprint(want) {
+	if want, got := onToken(before), onToken(after); len(want) != 5+1+4+4 || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("on the token was %q, is %q", want, got)
 	}
 }

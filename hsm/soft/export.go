@@ -3,11 +3,9 @@ package soft
 import (
 	"bytes"
 	"context"
-	"fmt"
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
-	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
 var _ keyuse.Exporter = (*Token)(nil)
@@ -20,7 +18,7 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	}
 	defer s.End()
 	if !k.Binding.Exportable {
-		return nil, fmt.Errorf("%w: this version was created without --exportable and can never be exported; create a new key with --exportable", hsm.ErrInput)
+		return nil, hsm.ErrNotExportable
 	}
 	if err := to.Takes(k.Binding.Algorithm); err != nil {
 		return nil, err
@@ -42,19 +40,5 @@ func (t *Token) export(s *session, k hsm.WrappedKey, to hsm.Recipient) ([]byte, 
 		return nil, err
 	}
 	usable.wipe()
-	return wrapTo(to, material)
-}
-
-func wrapTo(to hsm.Recipient, material []byte) ([]byte, error) {
-	switch to.Form() {
-	case hsm.FormRSA:
-		return keywrap.WrapRSA(to.RSA(), material)
-	case hsm.FormRSASHA1:
-		return keywrap.WrapRSASHA1(to.RSA(), material)
-	case hsm.FormOAEP:
-		return keywrap.WrapOAEP(to.RSA(), material)
-	case hsm.FormECDH:
-		return keywrap.WrapECDH(to.ECDH(), material)
-	}
-	return nil, fmt.Errorf("%w: no recipient", hsm.ErrInput)
+	return to.Wrap(material)
 }

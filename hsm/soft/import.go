@@ -1,6 +1,8 @@
 package soft
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/ecdh"
 	"crypto/rand"
@@ -42,9 +44,15 @@ type importPair interface {
 	wipe()
 }
 
-type rsaImportPair struct{ *rsa.PrivateKey }
+type rsaImportPair struct {
+	*rsa.PrivateKey
+	form hsm.Form
+}
 
 func (p rsaImportPair) unwrap(wrapped []byte) ([]byte, error) {
+	if p.form == hsm.FormRSASHA1 {
+		return keywrap.UnwrapRSASHA1(p.PrivateKey, wrapped)
+	}
 	return keywrap.UnwrapRSA(p.PrivateKey, wrapped)
 }
 func (p rsaImportPair) wipe() { wipeRSA(p.PrivateKey) }
@@ -64,8 +72,8 @@ func (t *Token) NewImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey,
 		return nil, err
 	}
 	defer s.End()
-	k := &importKey{session: s, form: form}
-	if k.pair, k.public, err = drawImportKey(form); err != nil {
+	k := &importKey{session: s, form: cmp.Or(form, hsm.FormRSA)}
+	if k.pair, k.public, err = drawImportKey(k.form); err != nil {
 		return nil, err
 	}
 	k.Copy = s.Adopt(k.pair.wipe)
@@ -77,12 +85,12 @@ func drawImportKey(form hsm.Form) (importPair, []byte, error) {
 	var pair importPair
 	var public any
 	switch form {
-	case hsm.FormRSA:
+	case hsm.FormRSA, hsm.FormRSASHA1:
 		private, err := erased(drawImportPair)
 		if err != nil {
 			return nil, nil, fmt.Errorf("generating an import key: %w", err)
 		}
-		pair, public = rsaImportPair{private}, &private.PublicKey
+		pair, public = rsaImportPair{private, form}, &private.PublicKey
 	case hsm.FormECDH:
 		private, err := erased(func() (*ecdh.PrivateKey, error) { return ecdh.P256().GenerateKey(rand.Reader) })
 		if err != nil {
@@ -99,6 +107,9 @@ func drawImportKey(form hsm.Form) (importPair, []byte, error) {
 	}
 	return pair, spki, nil
 }
+
+// Form implements hsm.ImportKey.
+func (k *importKey) Form() hsm.Form { return k.form }
 
 // PublicKey implements hsm.ImportKey.
 func (k *importKey) PublicKey() []byte { return append([]byte(nil), k.public...) }
@@ -129,9 +140,13 @@ func (k *importKey) Import(ctx context.Context, b hsm.Binding, wrapped []byte) (
 }
 
 func (k *importKey) take(b hsm.Binding, wrapped []byte) (hsm.WrappedKey, error) {
+	wrapped, claimed, err := hsm.CutPublicKey(wrapped)
+	if err != nil {
+		return hsm.WrappedKey{}, err
+	}
 	outside, err := k.pair.unwrap(wrapped)
 	if err != nil {
-		return hsm.WrappedKey{}, fmt.Errorf("%w: the material cannot be unwrapped: it is damaged, or it was not wrapped to this import key in the form %s", hsm.ErrInput, k.form)
+		return hsm.WrappedKey{}, hsm.NotUnwrapped(k.form)
 	}
 	defer clear(outside)
 	material, spki, err := adoptMaterial(b.Algorithm, outside)
@@ -139,6 +154,9 @@ func (k *importKey) take(b hsm.Binding, wrapped []byte) (hsm.WrappedKey, error) 
 		return hsm.WrappedKey{}, err
 	}
 	defer clear(material)
+	if claimed != nil && !bytes.Equal(claimed, spki) {
+		return hsm.WrappedKey{}, fmt.Errorf("%w: the appended public key does not belong to the material", hsm.ErrInput)
+	}
 	b.Generation, b.PublicKey = k.session.info.Generation, spki
 	w, err := k.session.wrapKey(b, material)
 	if err != nil || spki != nil {
@@ -160,6 +178,12 @@ func CheckImport(alg hsm.Algorithm, material []byte) error {
 	adopted, _, err := adoptMaterial(alg, material)
 	clear(adopted)
 	return err
+}
+
+// PrepareImport is for the owner of material that an opaque token will import. It makes the checks that such a token cannot, and returns
+// the material in the encoding that every backend unwraps, with its public key. The caller wipes the material.
+func PrepareImport(alg hsm.Algorithm, outside []byte) (material, spki []byte, err error) {
+	return adoptMaterial(alg, outside)
 }
 
 // adoptMaterial makes of what came from elsewhere what newMaterial would have made: in this package's own encoding, which every backend

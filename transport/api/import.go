@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -18,18 +18,22 @@ import (
 // CreateImportKey implements vaultpb.KeysServer.
 func (s keysServer) CreateImportKey(ctx context.Context, r *vaultpb.CreateImportKeyRequest) (*vaultpb.ImportKeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ImportKeyReply, error) {
-		form, err := hsm.ParseForm(cmp.Or(r.GetForm(), string(hsm.FormRSA)))
+		form, err := optionalForm(r.GetForm())
 		if err != nil {
 			return nil, err
 		}
-		k, err := s.vault.Keys.CreateImportKey(ctx, c, fsm.KeyName(r.GetName()), hsm.Algorithm(r.GetAlgorithm()), form)
+		create := s.vault.Keys.CreateImportKey
+		if r.GetAnyForm() {
+			create = s.vault.Keys.CreateAnyImportKey
+		}
+		k, err := create(ctx, c, fsm.KeyName(r.GetName()), hsm.Algorithm(r.GetAlgorithm()), form)
 		if err != nil {
 			return nil, err
 		}
 		return &vaultpb.ImportKeyReply{
 			Id: k.ID, Node: string(k.Node), Name: string(k.Name), Algorithm: string(k.Algorithm), Form: string(k.Form),
 			PublicKey: hsm.PublicKeyPEM(k.PublicKey), ExpiresAt: timestamppb.New(k.ExpiresAt), Index: k.Index,
-			Fingerprint: fsm.Fingerprint(sha256.Sum256(k.PublicKey)).String(),
+			Fingerprint: fsm.Fingerprint(sha256.Sum256(k.PublicKey)).String(), InDevice: k.InDevice,
 		}, nil
 	})
 }
@@ -43,9 +47,21 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 			}
 			return s.keyReply(s.vault.Keys.ImportPublic(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), public))
 		}
-		if k := r.GetKey(); r.GetNextVersion() {
-			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()), hsm.Algorithm(k.GetAlgorithm()), r.GetImportKey(), r.GetWrapped()))
+		form, err := optionalForm(r.GetForm())
+		if err != nil {
+			return nil, err
 		}
-		return s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), r.GetImportKey(), r.GetWrapped()))
+		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Form: form}
+		if k := r.GetKey(); r.GetNextVersion() {
+			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()), hsm.Algorithm(k.GetAlgorithm()), w))
+		}
+		return s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), w))
 	})
+}
+
+func optionalForm(name string) (hsm.Form, error) {
+	if name == "" {
+		return "", nil
+	}
+	return hsm.ParseForm(name)
 }

@@ -5,23 +5,36 @@ import (
 	"context"
 	"strings"
 
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // wrappingKey is an open import key: the caller's own, and for one import.
 func (r catalog) wrappingKey(ctx context.Context) (any, error) {
 	reply, err := r.keys.CreateImportKey(ctx, &vaultpb.CreateImportKeyRequest{Name: r.folder})
+	if reply.GetForm() == string(hsm.FormRSASHA1) {
+		r.warn("this cluster's HSM has RSA-OAEP only with SHA-1: wrap with that, and set hash_function=SHA1; or use conclave key import")
+	}
 	return object{"public_key": reply.GetPublicKey()}, err
 }
 
 // wrappingOverhead is what wrapping adds to a secret of whole blocks: RSA-3072, and the check value of RFC 5649.
 const wrappingOverhead = 384 + 8
 
+// form reads how the key was wrapped.
+func (r catalog) form() string {
+	switch strings.ToUpper(cmp.Or(r.text("hash_function"), "SHA256")) {
+	case "SHA256":
+		return string(hsm.FormRSA)
+	case "SHA1":
+		return string(hsm.FormRSASHA1)
+	}
+	r.refuse("hash_function must be SHA256, or SHA1 if wrapping_key asks for that")
+	return ""
+}
+
 // material reads what an import brings: a wrapped key, or a public key.
 func (r catalog) material() (wrapped, public []byte) {
-	if !strings.EqualFold(cmp.Or(r.text("hash_function"), "SHA256"), "SHA256") {
-		r.refuse("the only hash_function is SHA256")
-	}
 	if text := r.text("public_key"); r.text("ciphertext") == "" && text != "" {
 		blocks := blocksOf(text)
 		if len(blocks) != 1 || blocks[0].Type != "PUBLIC KEY" {
@@ -37,7 +50,7 @@ func (r catalog) material() (wrapped, public []byte) {
 func (r catalog) importKey(ctx context.Context) (any, error) {
 	r.accept("context") // Vault documents it, and does not use it
 	k := r.newKey(r.flag("derived"))
-	req := &vaultpb.ImportKeyRequest{RequestId: newID(), Key: k}
+	req := &vaultpb.ImportKeyRequest{RequestId: newID(), Key: k, Form: r.form()}
 	req.Wrapped, req.PublicKey = r.material()
 	k.Derived, k.Labels = r.flag("derived"), nil
 	k.NoRotation = r.has("allow_rotation") && !r.flag("allow_rotation") && req.PublicKey == nil
@@ -58,6 +71,7 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 }
 
 func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
+	form := r.form()
 	wrapped, public := r.material()
 	if r.number("version") != 0 {
 		r.refuse("an existing version cannot be changed: leave version out, and the import becomes the next version")
@@ -68,6 +82,7 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 		_, err = r.keys.RotateKey(ctx, &vaultpb.RotateKeyRequest{RequestId: newID(), Name: r.key(), PublicKey: public})
 	default:
 		next := &vaultpb.ImportKeyRequest{RequestId: newID(), Key: &vaultpb.CreateKeyRequest{Name: r.key()}, Wrapped: wrapped, NextVersion: true}
+		next.Form = form
 		_, err = r.keys.ImportKey(ctx, next)
 	}
 	return nil, err

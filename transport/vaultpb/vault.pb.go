@@ -394,8 +394,13 @@ type CreateImportKeyRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // name of the key to create, or of an imported key that gets another version
 	// If empty, the import key is open: it accepts any key that the caller may import. The name is then empty, or a folder in which the
 	// caller may import. Until an open import key is used, repeated calls return the same one for half an hour.
-	Algorithm     string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
-	Form          string `protobuf:"bytes,3,opt,name=form,proto3" json:"form,omitempty"` // how the material will be wrapped: a value of ImportKeyReply.form, or the short names rsa-aes or ecdh; empty: rsa-aes
+	Algorithm string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	// How the material will be wrapped: a value of ImportKeyReply.form, or the short names rsa-aes, rsa-aes-sha1 or ecdh. If it is empty, the
+	// form is rsa-aes, unless only a device without SHA-256 in OAEP can import.
+	Form string `protobuf:"bytes,3,opt,name=form,proto3" json:"form,omitempty"`
+	// The client follows the reply's form and in_device, so the node that is called can use its PKCS #11 device, and form is only a wish.
+	// Without this, a node with the soft token is preferred.
+	AnyForm       bool `protobuf:"varint,4,opt,name=any_form,json=anyForm,proto3" json:"any_form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -451,6 +456,13 @@ func (x *CreateImportKeyRequest) GetForm() string {
 	return ""
 }
 
+func (x *CreateImportKeyRequest) GetAnyForm() bool {
+	if x != nil {
+		return x.AnyForm
+	}
+	return false
+}
+
 type ImportKeyReply struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -460,13 +472,16 @@ type ImportKeyReply struct {
 	// How to wrap: "rsa-oaep-sha256+aes256-kwp" is RSA-OAEP (SHA-256, MGF1 over SHA-256, no label) of an ephemeral AES-256 key, followed by the
 	// material under that key by RFC 5649 (CKM_RSA_AES_KEY_WRAP). "ecdh-p256+x963kdf-sha256+aes256-kwp" is an uncompressed ephemeral P-256 point (65
 	// bytes), followed by the material under SHA-256(Z, 00000001, ECC-CMS-SharedInfo for id-aes256-wrap-pad) by RFC 5649 (CKM_ECDH_AES_KEY_WRAP with
-	// CKD_SHA256_KDF). The material is the raw secret, or PKCS#8 DER.
+	// CKD_SHA256_KDF). "rsa-oaep-sha1+aes256-kwp" is the first form with SHA-1 in OAEP and MGF1. The material is the raw secret, or PKCS#8 DER.
 	Form      string                 `protobuf:"bytes,5,opt,name=form,proto3" json:"form,omitempty"`
 	PublicKey string                 `protobuf:"bytes,6,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // SubjectPublicKeyInfo PEM
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	Index     uint64                 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"` // log index of the node's state when it created the import key
 	// Hex SHA-256 of the SubjectPublicKeyInfo; compare it before wrapping, to detect a key that was substituted in transit.
-	Fingerprint   string `protobuf:"bytes,9,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Fingerprint string `protobuf:"bytes,9,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// A PKCS #11 device unwraps the material. It cannot compute the public key of an elliptic-curve key, so append that to the wrapped
+	// bytes, as a PEM block of the type PUBLIC KEY.
+	InDevice      bool `protobuf:"varint,10,opt,name=in_device,json=inDevice,proto3" json:"in_device,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -564,6 +579,13 @@ func (x *ImportKeyReply) GetFingerprint() string {
 	return ""
 }
 
+func (x *ImportKeyReply) GetInDevice() bool {
+	if x != nil {
+		return x.InDevice
+	}
+	return false
+}
+
 type ImportKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -572,6 +594,7 @@ type ImportKeyRequest struct {
 	Key           *CreateKeyRequest      `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`                                     // settings of the key to create; its request_id is ignored
 	PublicKey     []byte                 `protobuf:"bytes,5,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`        // instead of import_key and wrapped: the DER SubjectPublicKeyInfo of an external key, for verifying or encrypting
 	NextVersion   bool                   `protobuf:"varint,6,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"` // adds the material as the next version of an imported key; only key.name and key.algorithm are used
+	Form          string                 `protobuf:"bytes,7,opt,name=form,proto3" json:"form,omitempty"`                                   // how the material was wrapped; if it is set and the import key has another form, the import key is not used up
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +669,13 @@ func (x *ImportKeyRequest) GetNextVersion() bool {
 		return x.NextVersion
 	}
 	return false
+}
+
+func (x *ImportKeyRequest) GetForm() string {
+	if x != nil {
+		return x.Form
+	}
+	return ""
 }
 
 type ExportKeyRequest struct {
@@ -28256,11 +28286,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"convergent\x12\x1f\n" +
 	"\vno_rotation\x18  \x01(\bR\n" +
 	"noRotation\x12#\n" +
-	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\"^\n" +
+	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\"y\n" +
 	"\x16CreateImportKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12\x12\n" +
-	"\x04form\x18\x03 \x01(\tR\x04form\"\x8c\x02\n" +
+	"\x04form\x18\x03 \x01(\tR\x04form\x12\x19\n" +
+	"\bany_form\x18\x04 \x01(\bR\aanyForm\"\xa9\x02\n" +
 	"\x0eImportKeyReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -28272,7 +28303,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x14\n" +
 	"\x05index\x18\b \x01(\x04R\x05index\x12 \n" +
-	"\vfingerprint\x18\t \x01(\tR\vfingerprint\"\xe3\x01\n" +
+	"\vfingerprint\x18\t \x01(\tR\vfingerprint\x12\x1b\n" +
+	"\tin_device\x18\n" +
+	" \x01(\bR\binDevice\"\xf7\x01\n" +
 	"\x10ImportKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1d\n" +
@@ -28282,7 +28315,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x03key\x18\x04 \x01(\v2#.conclave.vault.v1.CreateKeyRequestR\x03key\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x05 \x01(\fR\tpublicKey\x12!\n" +
-	"\fnext_version\x18\x06 \x01(\bR\vnextVersion\"\x91\x01\n" +
+	"\fnext_version\x18\x06 \x01(\bR\vnextVersion\x12\x12\n" +
+	"\x04form\x18\a \x01(\tR\x04form\"\x91\x01\n" +
 	"\x10ExportKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +

@@ -29,7 +29,8 @@ func TestACompromisedKeyGetsNoCertificate(t *testing.T) {
 	private, _ := x509.MarshalPKCS8PrivateKey(own)
 	wrapped, err := keywrap.WrapRSA(public.(*rsa.PublicKey), private)
 	w.want(err, "")
-	_, _, err = n.Keys.Import(p.ctx, p.Admin, vaulttest.Request(), vault.NewKey{Name: "own", Algorithm: hsm.ECDSAP256}, to.ID, wrapped)
+	_, _, err = n.Keys.Import(p.ctx, p.Admin, vaulttest.Request(), vault.NewKey{Name: "own", Algorithm: hsm.ECDSAP256},
+		vault.Wrapped{ImportKey: to.ID, Bytes: wrapped})
 	w.want(err, "")
 	spki, _ := x509.MarshalPKIXPublicKey(partners.Public())
 	_, _, err = n.Keys.ImportPublic(p.ctx, p.Admin, vaulttest.Request(), vault.NewKey{Name: "partner", Algorithm: hsm.ECDSAP256}, spki)

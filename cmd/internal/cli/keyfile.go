@@ -1,16 +1,9 @@
 package cli
 
 import (
-	"crypto/ecdh"
-	"crypto/ecdsa"
-	"crypto/rsa"
-	"crypto/x509"
-	"errors"
-
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
-	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -51,21 +44,4 @@ func (u *Unlocker) passphrase(e *Env, path string) ([]byte, error) {
 		return nil, BadArgument(path+" is encrypted with a password, and there is no terminal to ask on", "--passphrase-file FILE")
 	}
 	return secret, err
-}
-
-// ErrNotWrappingKey is returned by WrapTo for a public key of another type.
-var ErrNotWrappingKey = errors.New("it is neither an RSA key nor a P-256 key")
-
-// WrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
-func WrapTo(spki, material []byte) ([]byte, error) {
-	key, _ := x509.ParsePKIXPublicKey(spki) // nil for an unknown algorithm, which the error would name by its OID
-	switch key := key.(type) {
-	case *rsa.PublicKey:
-		return keywrap.WrapRSA(key, material)
-	case *ecdsa.PublicKey:
-		if point, err := key.ECDH(); err == nil && point.Curve() == ecdh.P256() {
-			return keywrap.WrapECDH(point, material)
-		}
-	}
-	return nil, ErrNotWrappingKey
 }

@@ -14,6 +14,8 @@
 //	NO_DATA_OBJECTS      there is no CKO_DATA
 //	NO_PRIVATE_WRAP      private keys cannot be wrapped
 //	NO_RSA_WRAP          RSA private keys cannot be wrapped
+//	OAEP_SHA256          keys are wrapped and unwrapped by RSA-OAEP only with SHA-256, not with REAL's SHA-1
+//	NO_OAEP              keys are not wrapped or unwrapped by RSA-OAEP
 //	OBJECTS=24           there is room for this many session objects in the process
 //
 // Built by tests: cc -shared -fPIC -DREAL='"..."' -DKEY_WRAP=0x210B -DNO_PLAIN_SECRETS -o manners.so manners.c -ldl
@@ -50,7 +52,7 @@ enum { DecryptInit = 33, Decrypt = 34, GenerateKey = 58, GenerateKeyPair = 59, W
 enum { GenerateRandom = 64 };
 enum { CKA_CLASS = 0, CKA_TOKEN = 1, CKA_PRIVATE = 2, CKA_KEY_TYPE = 0x100, CKA_SENSITIVE = 0x103, CKA_DERIVE = 0x10C };
 enum { CKA_ALLOWED_MECHANISMS = 0x40000600, CKO_DATA = 0, CKO_PRIVATE_KEY = 3, CKO_SECRET_KEY = 4, CKK_RSA = 0 };
-enum { CKM_ECDH1_DERIVE = 0x1050, CKM_AES_GCM = 0x1087, RealKeyWrap = 0x210A };
+enum { CKM_RSA_PKCS_OAEP = 9, CKM_ECDH1_DERIVE = 0x1050, CKM_AES_GCM = 0x1087, RealKeyWrap = 0x210A };
 enum { CKR_GENERAL_ERROR = 5, CKR_ATTRIBUTE_TYPE_INVALID = 0x12, CKR_ATTRIBUTE_VALUE_INVALID = 0x13, CKR_DATA_LEN_RANGE = 0x21 };
 enum { CKR_DEVICE_MEMORY = 0x31, CKR_KEY_NOT_WRAPPABLE = 0x69, CKR_MECHANISM_INVALID = 0x70, CKR_MECHANISM_PARAM_INVALID = 0x71 };
 enum { CKR_TEMPLATE_INCONSISTENT = 0xD1, CKR_BUFFER_TOO_SMALL = 0x150 };
@@ -59,7 +61,12 @@ enum { most = 64 }; // attributes of a template, mechanisms of a key
 static list own, *real;
 
 // translated gives REAL's number of a mechanism; 0: this device has none of that number.
-static word translated(word type) { return type == KEY_WRAP ? RealKeyWrap : type == RealKeyWrap ? 0 : type; }
+static word translated(word type) {
+#ifdef NO_OAEP
+	if (type == CKM_RSA_PKCS_OAEP) return 0;
+#endif
+	return type == KEY_WRAP ? RealKeyWrap : type == RealKeyWrap ? 0 : type;
+}
 
 // translate copies a template, with the mechanisms that a key is allowed as REAL has them.
 static word translate(const attribute *in, word count, attribute *out, word *allowed) {
@@ -139,9 +146,16 @@ static word createObject(word session, attribute *template, word count, word *ob
 	return admit(((fn)real->function[CreateObject])(session, own, count, object), session, own, count, object);
 }
 
+#ifdef OAEP_SHA256
+#include "oaep256.c"
+#endif
+
 static word wrapKey(word session, mechanism *m, word kek, word key, unsigned char *out, word *length) {
 	typedef word (*fn)(word, mechanism *, word, word, unsigned char *, word *);
 	mechanism inner = {translated(m->type), m->parameter, m->length};
+#ifdef OAEP_SHA256
+	if (m->type == CKM_RSA_PKCS_OAEP) return wrapBySHA256(session, m, kek, key, out, length);
+#endif
 #ifdef NO_PRIVATE_WRAP
 	if (numberOf(session, key, CKA_CLASS) == CKO_PRIVATE_KEY) return CKR_KEY_NOT_WRAPPABLE;
 #endif
@@ -159,18 +173,33 @@ static word unwrapKey(word session, mechanism *m, word kek, unsigned char *in, w
 	if (!inner.type) return CKR_MECHANISM_INVALID;
 	word refused = translate(template, count, own, allowed);
 	if (refused) return refused;
+#ifdef OAEP_SHA256
+	unsigned char converted[largest];
+	if (m->type == CKM_RSA_PKCS_OAEP) {
+		if ((refused = toSHA1(session, m, kek, in, length, converted))) return refused;
+		inner = bySHA1, in = converted;
+	}
+#endif
 	return admit(((fn)real->function[UnwrapKey])(session, &inner, kek, in, length, own, count, key), session, own, count, key);
 }
 
 static word generateKey(word session, mechanism *m, attribute *template, word count, word *key) {
 	typedef word (*fn)(word, mechanism *, attribute *, word, word *);
-	return admit(((fn)real->function[GenerateKey])(session, m, template, count, key), session, template, count, key);
+	attribute own[most];
+	word allowed[most];
+	word refused = translate(template, count, own, allowed);
+	if (refused) return refused;
+	return admit(((fn)real->function[GenerateKey])(session, m, own, count, key), session, template, count, key);
 }
 
 static word generateKeyPair(word session, mechanism *m, attribute *public, word n, attribute *private, word count, word *a, word *b) {
 	typedef word (*fn)(word, mechanism *, attribute *, word, attribute *, word, word *, word *);
 #ifdef STRICT_PUBLIC_KEYS
 	if (!isSet(public, n, CKA_PRIVATE) || isSet(public, n, CKA_DERIVE)) return CKR_ATTRIBUTE_VALUE_INVALID;
+#endif
+#ifdef OAEP_SHA256
+	attribute loose[most];
+	if (isSet(private, count, CKA_UNWRAP)) count = decrypting(private, count, loose), private = loose;
 #endif
 	word r = ((fn)real->function[GenerateKeyPair])(session, m, public, n, private, count, a, b);
 	if (r != 0) return r;

@@ -62,9 +62,9 @@ func caImport(e *cli.Env) *cobra.Command {
 	s.StringVar(&ca.chainFile, "chain", "", "`file` with the CA's certificate and its chain up to the root, if --plain-file lacks any of them")
 	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL, whose certificates stay revoked")
 	s.StringVar(&ca.key.Issues, "issues", "x509", "what the CA issues: x509 or ssh")
-	s.StringVar(&ca.key.Class, "class", "", "class of the CA's key; hardware-only classes do not allow imports (default: standard)")
+	s.StringVar(&ca.key.Class, "class", "", "class of the CA's key; a hardware-only class needs the custodians' approval (default: standard)")
 	s.StringVar(&ca.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
-	s.StringVar(&ca.form, "form", "", "`"+strings.Join(hsm.FormNames(), "|")+"`: wrapping method (default: rsa-aes)")
+	s.StringVar(&ca.form, "form", "", "`"+strings.Join(hsm.FormNames(), "|")+"`: wrapping method (default: rsa-aes, or what the HSM has)")
 	ca.unlocker.Flag(c)
 	cli.Complete(c, "issues", "x509", "ssh")
 	cli.Complete(c, "form", hsm.FormNames()...)
@@ -239,19 +239,13 @@ func (ca *existingCA) importKey(ctx context.Context, e *cli.Env, c *client.Clien
 		return err
 	}
 	defer clear(material)
-	to, err := c.CreateImportKey(ctx, &vaultpb.CreateImportKeyRequest{Name: ca.key.GetName(), Algorithm: ca.key.GetAlgorithm(), Form: ca.form})
+	id, wrapped, err := cli.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
+		Name: ca.key.GetName(), Algorithm: ca.key.GetAlgorithm(), Form: ca.form, AnyForm: ca.form == "",
+	}, material)
 	if err != nil {
 		return err
 	}
-	public, err := cli.PublicKeyOf([]byte(to.GetPublicKey()))
-	if err != nil {
-		return fmt.Errorf("reading the import key: %w", err)
-	}
-	wrapped, err := cli.WrapTo(public, material)
-	if err != nil {
-		return fmt.Errorf("wrapping the key: %w", err)
-	}
-	_, err = c.ImportKey(ctx, &vaultpb.ImportKeyRequest{RequestId: e.Flags.RequestID, ImportKey: to.GetId(), Wrapped: wrapped, Key: &ca.key})
+	_, err = c.ImportKey(ctx, &vaultpb.ImportKeyRequest{RequestId: e.Flags.RequestID, ImportKey: id, Wrapped: wrapped, Key: &ca.key})
 	return err
 }
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"strings"
 	"unicode/utf8"
@@ -43,18 +42,18 @@ func importKeyCreate(e *cli.Env) *cobra.Command {
 			return err
 		}
 		if out != "" {
-			if err := e.WriteOutput(out, []byte(reply.GetPublicKey())); err != nil {
+			if err := e.WriteOutput(out, []byte(cli.ImportKeyFile(reply))); err != nil {
 				return err
 			}
 		}
 		if err := e.Print(reply); err != nil || out != "" || e.Structured() {
 			return err
 		}
-		return e.WriteText("\n" + reply.GetPublicKey())
+		return e.WriteText("\n" + cli.ImportKeyFile(reply))
 	})
 	algorithmFlag(c, &req.Algorithm)
 	c.Flags().StringVar(&out, "out", "", "`file` for the public key, as PEM")
-	formFlag(c, &req.Form, "wrapping method that the import will use (default: rsa-aes)")
+	formFlag(c, &req.Form, "wrapping method that the import will use (default: rsa-aes, or what the HSM has)")
 	return c
 }
 
@@ -101,7 +100,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 		}
 		return nil
 	})
-	plan.ofNew(e, c, key, "class whose controls apply to the key; hardware-only classes do not allow imports")
+	plan.ofNew(e, c, key, "class whose controls apply to the key; a hardware-only class needs the custodians' approval")
 	s := c.Flags()
 	s.StringVar(&req.ImportKey, "import-key", "", "`id` of the import key (key import-key create)")
 	s.StringVar(&wrapped, "in", "", "`file` with the wrapped material; - is stdin")
@@ -113,7 +112,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 			"to verify their signatures or encrypt to them")
 	s.BoolVar(&req.NextVersion, "next-version", false,
 		"add the material as the next version of an imported key, which keeps its class and settings")
-	formFlag(c, &form, "wrapping method for --plain-file (default: rsa-aes)")
+	formFlag(c, &form, "wrapping method for --plain-file (default: rsa-aes, or what the HSM has)")
 	unlocker.Flag(c)
 	s.StringVar(&key.Issues, "issues", "", "import the key of a CA for x509 or ssh; conclave ca import also installs its certificate")
 	c.MarkFlagsOneRequired("in", "plain-file", "public-file")
@@ -163,16 +162,9 @@ func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.Imp
 	if err := checkMaterial(e, req.GetKey().GetAlgorithm(), material); err != nil {
 		return err
 	}
-	k, err := c.CreateImportKey(cmd.Context(), &vaultpb.CreateImportKeyRequest{Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form})
-	if err != nil {
-		return err
-	}
-	req.ImportKey = k.GetId()
-	public, err := cli.PublicKeyOf([]byte(k.GetPublicKey())) // from the cluster itself: nobody carried it
-	if err != nil {
-		return noImportKey(err)
-	}
-	req.Wrapped, err = wrapTo(public, material)
+	req.ImportKey, req.Wrapped, err = cli.WrapForImport(cmd.Context(), c, &vaultpb.CreateImportKeyRequest{
+		Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form, AnyForm: form == "",
+	}, material)
 	return err
 }
 
@@ -189,7 +181,7 @@ func wrapForImport(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			public, err := cli.PublicKeyOf(file)
+			importKey, err := cli.ParseImportKey(file)
 			if err != nil {
 				return noImportKey(err)
 			}
@@ -198,15 +190,15 @@ func wrapForImport(e *cli.Env) *cobra.Command {
 				return err
 			}
 			defer clear(material)
-			if algorithm != "" {
+			if algorithm := cmp.Or(algorithm, string(importKey.Algorithm)); algorithm != "" {
 				if err := checkMaterial(e, algorithm, material); err != nil {
 					return err
 				}
 			}
-			if err := compared(e, cmd.Context(), public, to, fingerprint); err != nil {
+			if err := compared(e, cmd.Context(), importKey.To.PublicKey(), to, fingerprint); err != nil {
 				return err
 			}
-			wrapped, err := wrapTo(public, material)
+			wrapped, err := importKey.Wrap(material)
 			if err != nil {
 				return err
 			}
@@ -255,15 +247,6 @@ func compared(e *cli.Env, ctx context.Context, spki []byte, path, given string) 
 		return cli.ErrNotConfirmed
 	}
 	return err
-}
-
-// wrapTo wraps material to a public key, a DER SubjectPublicKeyInfo, in the form of its kind.
-func wrapTo(spki, material []byte) ([]byte, error) {
-	wrapped, err := cli.WrapTo(spki, material)
-	if errors.Is(err, cli.ErrNotWrappingKey) {
-		return nil, noImportKey(err)
-	}
-	return wrapped, err
 }
 
 func noImportKey(err error) error {

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/ecdsa"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"regexp"
 
 	"github.com/spf13/cobra"
@@ -16,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -89,7 +85,10 @@ func importCommand(e *cli.Env) *cobra.Command {
 				return err
 			}
 			defer clear(key)
-			return wrap(ctx, c, req, string(plan.Algorithm), key)
+			req.ImportKey, req.Wrapped, err = cli.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
+				Name: req.GetName(), Algorithm: string(plan.Algorithm), Form: "ecdh", AnyForm: true,
+			}, key)
+			return err
 		})
 	c.Long = `Import a wallet. A phrase or an extended private key (xprv) gives an HD wallet, and a private key a wallet with one address.
 The xprv is a master key, or an account's key such as conclave wallet recover writes. For Bitcoin, it can be in an output descriptor.
@@ -176,28 +175,4 @@ func keyFromHex(keys chain.Keys, text []byte) ([]byte, error) {
 	}
 	return nil, cli.BadArgument("the file does not hold a private key as 64 hexadecimal digits, or an xprv",
 		"--phrase-file, for a BIP-39 phrase")
-}
-
-// wrap puts a private key into the request, wrapped to a new import key.
-func wrap(ctx context.Context, c *client.Client, req *vaultpb.CreateWalletRequest, algorithm string, key []byte) error {
-	made, err := c.CreateImportKey(ctx, &vaultpb.CreateImportKeyRequest{Name: req.GetName(), Algorithm: algorithm, Form: "ecdh"})
-	if err != nil {
-		return err
-	}
-	spki, err := cli.PublicKeyOf([]byte(made.GetPublicKey()))
-	if err != nil {
-		return fmt.Errorf("the node's import key: %w", err)
-	}
-	parsed, err := x509.ParsePKIXPublicKey(spki)
-	public, onCurve := parsed.(*ecdsa.PublicKey)
-	if err != nil || !onCurve {
-		return errors.New("the node's import key is not a P-256 key")
-	}
-	point, err := public.ECDH()
-	if err != nil {
-		return fmt.Errorf("the node's import key: %w", err)
-	}
-	req.ImportKey = made.GetId()
-	req.Wrapped, err = keywrap.WrapECDH(point, key)
-	return err
 }

@@ -1,0 +1,74 @@
+package e2e_test
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// intoADevice imports OpenSSL's keys through a SoftHSM node in every way, uses them on every node, and has OpenSSL unwrap an export.
+func intoADevice(t *testing.T, c *devCluster, device *member) {
+	t.Helper()
+	dir, admin, message := t.TempDir(), c.admin.at(device.api), file(t, []byte("moved"))
+	path := func(name string) string { return filepath.Join(dir, name) }
+	generate := func(name, algorithm, option string) {
+		withOpenssl(t, "genpkey", "-algorithm", algorithm, "-pkeyopt", option, "-out", path(name))
+	}
+	signsEverywhere := func(name, key string) {
+		for _, n := range c.nodes {
+			signature := file(t, b64(t, c.admin.at(n.api).field(t, "signature", "sign", name, "--in", message)))
+			withOpenssl(t, "dgst", "-sha256", "-prverify", path(key), "-signature", signature, message)
+		}
+	}
+
+	generate("key.pem", "EC", "ec_paramgen_curve:P-256")
+	admin.ok(t, "key", "import", "device/a", "--algorithm", "ecdsa-p256", "--plain-file", path("key.pem"), "--exportable")
+	signsEverywhere("device/a", "key.pem")
+	if history := admin.ok(t, "key", "history", "device/a", "-o", "json").out; !strings.Contains(history, "import_key="+device.id+"/") {
+		t.Errorf("another node imported it: %s", history)
+	}
+
+	generate("offline.pem", "EC", "ec_paramgen_curve:secp256k1")
+	id := admin.field(t, "id", "key", "import-key", "create", "device/b", "--algorithm", "ecdsa-secp256k1", "--out", path("ik.pem"))
+	withOpenssl(t, "pkey", "-pubin", "-in", path("ik.pem"), "-outform", "DER", "-out", path("ik.der"))
+	fingerprint := func(der string) string { return fmt.Sprintf("%x", sha256.Sum256(read(t, path(der)))) }
+	admin.ok(t, "key", "wrap-for-import", "--to", path("ik.pem"), "--fingerprint", fingerprint("ik.der"), "--in", path("offline.pem"),
+		"--out", path("wrapped"))
+	admin.ok(t, "key", "import", "device/b", "--algorithm", "ecdsa-secp256k1", "--import-key", id, "--in", path("wrapped"))
+	signsEverywhere("device/b", "offline.pem")
+
+	generate("bank.key", "RSA", "rsa_keygen_bits:3072")
+	withOpenssl(t, "pkey", "-in", path("bank.key"), "-pubout", "-outform", "DER", "-out", path("bank.der"))
+	node := admin.field(t, "node", "key", "export", "device/a", "--to", path("bank.der"), "--fingerprint", fingerprint("bank.der"),
+		"--form", "rsa-aes-sha1", "--out", path("out"))
+	out := read(t, path("out"))
+	withOpenssl(t, "pkeyutl", "-decrypt", "-inkey", path("bank.key"), "-in", file(t, out[:384]), "-out", path("kek"),
+		"-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha1", "-pkeyopt", "rsa_mgf1_md:sha1")
+	withOpenssl(t, "enc", "-d", "-id-aes256-wrap-pad", "-K", hex.EncodeToString(read(t, path("kek"))), "-iv", "A65959A6",
+		"-in", file(t, out[384:]), "-out", path("out.der"))
+	withOpenssl(t, "pkey", "-inform", "DER", "-in", path("out.der"), "-out", path("out.pem"))
+	if signsEverywhere("device/a", "out.pem"); node != device.id {
+		t.Errorf("node %s exported it", node)
+	}
+
+	withOpenssl(t, "req", "-x509", "-key", path("bank.key"), "-subj", "/CN=Old root", "-days", "900", "-out", path("root.pem"),
+		"-addext", "keyUsage=critical,keyCertSign,cRLSign")
+	admin.ok(t, "ca", "import", "device/root", "--plain-file", path("bank.key"), "--chain", path("root.pem"))
+
+	rules := file(t, []byte("{period: 1h, chains: [{chain_id: 1, fees: {per_transaction: 1, per_period: 1}}]}"))
+	// The address is that of the private key 1.
+	wallet := admin.ok(t, "wallet", "import", "device/wallet", "--chain", "ethereum", "--rules", rules, "--key-file",
+		file(t, fmt.Appendf(nil, "%064x", 1)))
+	if !strings.Contains(wallet.out, "0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf") {
+		t.Errorf("the wallet has another address: %s", wallet)
+	}
+
+	secret := file(t, bytes.Repeat([]byte{0xc7}, 32))
+	admin.ok(t, "key", "import", "device/stolen", "--algorithm", "hmac-sha256", "--plain-file", secret)
+	admin.ok(t, "key", "revoke", "device/stolen", "--reason", "key-compromise", "--yes")
+	admin.refuses(t, 8, "compromised", "key", "import", "device/again", "--algorithm", "hmac-sha256", "--plain-file", secret, "--exportable")
+}

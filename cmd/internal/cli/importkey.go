@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
+)
+
+// WrapForImport asks for an import key and wraps material to it. It returns the import key's id.
+func WrapForImport(ctx context.Context, c *client.Client, req *vaultpb.CreateImportKeyRequest, material []byte) (string, []byte, error) {
+	reply, err := c.CreateImportKey(ctx, req)
+	if err != nil {
+		return "", nil, err
+	}
+	to, err := ParseImportKey([]byte(ImportKeyFile(reply))) // from the cluster itself: nobody carried it
+	if err != nil {
+		return "", nil, fmt.Errorf("the node's import key: %w", err)
+	}
+	wrapped, err := to.Wrap(material)
+	return reply.GetId(), wrapped, err
+}
+
+// ImportKeyFile is the import key as PEM. A line before it says how to wrap, unless the kind of key implies that. OpenSSL skips the line.
+func ImportKeyFile(k *vaultpb.ImportKeyReply) string {
+	switch {
+	case k.GetInDevice():
+		return fmt.Sprintf("Wrap as %s, for a device that imports %s.\n%s", k.GetForm(), k.GetAlgorithm(), k.GetPublicKey())
+	case k.GetForm() == string(hsm.FormRSASHA1):
+		return fmt.Sprintf("Wrap as %s.\n%s", k.GetForm(), k.GetPublicKey())
+	}
+	return k.GetPublicKey()
+}
+
+var wrappingLine = regexp.MustCompile(`(?m)^\s*Wrap as ([a-z0-9+-]+)(?:, for a device that imports ([a-z0-9-]+))?\.`)
+
+// ImportKey is what ImportKeyFile says.
+type ImportKey struct {
+	To        hsm.Recipient
+	Algorithm hsm.Algorithm // set only for a device
+}
+
+// ParseImportKey reads a file of ImportKeyFile, or any file with a public key.
+func ParseImportKey(file []byte) (k ImportKey, err error) {
+	spki, err := PublicKeyOf(file)
+	if err != nil {
+		return k, err
+	}
+	var form hsm.Form
+	if line := wrappingLine.FindSubmatch(textfile.Unmarked(file)); line != nil {
+		form, k.Algorithm = hsm.Form(line[1]), hsm.Algorithm(line[2])
+	}
+	k.To, err = hsm.ParseRecipient(spki, form)
+	return k, err
+}
+
+// Wrap wraps material in the import key's form. For a device, it makes the checks that the device cannot, and appends the public key.
+func (k ImportKey) Wrap(material []byte) ([]byte, error) {
+	if k.Algorithm == "" {
+		return k.To.Wrap(material)
+	}
+	prepared, spki, err := soft.PrepareImport(k.Algorithm, material)
+	if err != nil {
+		return nil, BadArgument(err.Error(), "")
+	}
+	defer clear(prepared)
+	wrapped, err := k.To.Wrap(prepared)
+	if err != nil {
+		return nil, err
+	}
+	return hsm.AppendPublicKey(wrapped, spki), nil
+}

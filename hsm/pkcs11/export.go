@@ -1,0 +1,179 @@
+//go:build cgo && unix
+
+package pkcs11
+
+import (
+	"context"
+	"crypto/rsa"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+
+	p11 "github.com/miekg/pkcs11"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/keyuse"
+)
+
+// The device lets the masters unwrap only to keys that can never be wrapped again. An export therefore needs one more object: the
+// outbound key, a second copy of wrap-export that can only unwrap, to keys that can be wrapped but not read. Wrap has no such copy, so
+// even a caller who is logged in to the device cannot get a non-exportable key out.
+
+var _ keyuse.Exporter = (*Token)(nil)
+
+const nameOutbound = "the outbound key"
+
+// outboundTag is the CKA_ID of the outbound key, which has the label of wrap-export. A release without exports takes that object for the
+// remains of another master, and removes it.
+func outboundTag(tag []byte) []byte { return slices.Concat(tag, []byte("outbound")) }
+
+func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
+	opening, release := nested(p11.CKA_UNWRAP_TEMPLATE, rewrapTemplate())
+	defer release()
+	t := masterTemplate(labelExport, outboundTag(tag), keep, p11.CKK_AES).with(usage(p11.CKA_UNWRAP)...).with(s.link.pad.only(), opening)
+	if keep {
+		if err := s.token.step("create " + labelExport); err != nil {
+			return err
+		}
+	}
+	err := s.own(func(w p11.SessionHandle) (err error) {
+		s.outbound, err = s.link.importSecret(w, t, m.WrapExport)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("importing %s: %w", nameOutbound, err)
+	}
+	return nil
+}
+
+// adoptOutbound finds the outbound key of a stored master, if it has one.
+func (s *session) adoptOutbound(h p11.SessionHandle, tag []byte) error {
+	found, err := s.token.module.search(h, masterSearch(labelExport).with(attr(p11.CKA_ID, outboundTag(tag))))
+	if err == nil && len(found) == 1 {
+		s.outbound = found[0]
+	}
+	return err
+}
+
+// Export implements keyuse.Exporter.
+func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) ([]byte, error) {
+	s, err := t.enter(ctx, "export")
+	if err != nil {
+		return nil, err
+	}
+	defer s.End()
+	if !k.Binding.Exportable {
+		return nil, hsm.ErrNotExportable
+	}
+	a, err := t.usable(k.Binding.Algorithm)
+	if err != nil {
+		return nil, err
+	}
+	hash, err := s.exportHash(a, to)
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.unwrapKey(ctx, a, k) // what is no key of its algorithm must not leave under its name
+	if err != nil {
+		return nil, s.link.fault(err)
+	}
+	r.release()
+	var wrapped []byte
+	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the temporary objects on every path
+		return s.link.withRoom(w, func(w p11.SessionHandle) (err error) {
+			wrapped, err = s.wrapOut(w, a, k.Blob, outward{to.RSA(), hash, to.Form() == hsm.FormOAEP})
+			return err
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("exporting: %w", s.link.fault(err))
+	}
+	return wrapped, nil
+}
+
+// exportHash finds the OAEP hash of the recipient's form. hsm.ErrUnsupported if this session cannot write that form.
+func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err error) {
+	form := to.Form()
+	if form == "" {
+		return hash, fmt.Errorf("%w: no recipient", hsm.ErrInput)
+	}
+	if err := to.Takes(a.id); err != nil {
+		return hash, err
+	}
+	if form == hsm.FormOAEP {
+		form = hsm.FormRSA
+	}
+	if hash, err = s.token.oaep.out.find(form); err == nil && s.outbound == 0 {
+		err = errors.New("an earlier release stored its master key, so it exports only after the node was sealed and unsealed again")
+	}
+	if err != nil {
+		return hash, fmt.Errorf("%w: exporting from %s: %w", hsm.ErrUnsupported, s.token.info.Model, err)
+	}
+	return hash, nil
+}
+
+// outward is how an exported key is wrapped.
+type outward struct {
+	public *rsa.PublicKey
+	oaep   oaepHash
+	direct bool // the key itself is under OAEP, without a temporary AES key
+}
+
+// wrapOut moves the key in blob from wrap-export to the recipient.
+func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to outward) (wrapped []byte, err error) {
+	m, pad := s.token.module, s.link.pad
+	var object, recipient, kek p11.ObjectHandle
+	defer func() { err = errors.Join(err, m.destroyTransit(w, object, recipient, kek)) }()
+	made := func(call string, into *p11.ObjectHandle, create func() (p11.ObjectHandle, error)) error {
+		o, err := create()
+		if err == nil { // a module may leave anything in the handle of a failed call
+			*into = o
+		}
+		return check(call, err)
+	}
+	err = made("C_UnwrapKey", &object, func() (p11.ObjectHandle, error) {
+		return m.ctx.UnwrapKey(w, pad.mechanism(), s.outbound, blob, a.passingCopy())
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = made("C_CreateObject", &recipient, func() (p11.ObjectHandle, error) { return m.ctx.CreateObject(w, recipientTemplate(to.public)) })
+	if err != nil {
+		return nil, err
+	}
+	underOAEP, inner := object, []byte(nil)
+	if !to.direct {
+		err = made("C_GenerateKey", &kek, func() (p11.ObjectHandle, error) {
+			return m.ctx.GenerateKey(w, mechanism(p11.CKM_AES_KEY_GEN), temporaryTemplate(pad))
+		})
+		if err != nil {
+			return nil, err
+		}
+		if inner, err = m.wrap(w, pad.number, kek, object); err != nil {
+			return nil, err
+		}
+		underOAEP = kek
+	}
+	outer, err := m.ctx.WrapKey(w, to.oaep.mechanism(), recipient, underOAEP)
+	if err != nil {
+		return nil, check("C_WrapKey", err)
+	}
+	return append(outer, inner...), nil
+}
+
+// recipientTemplate has CKA_PRIVATE, because some devices demand it of public keys and none refuses it.
+func recipientTemplate(public *rsa.PublicKey) template {
+	return template{
+		attr(p11.CKA_CLASS, p11.CKO_PUBLIC_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_RSA), attr(p11.CKA_TOKEN, false), attr(p11.CKA_PRIVATE, true),
+		attr(p11.CKA_WRAP, true), attr(p11.CKA_MODULUS, public.N.Bytes()), attr(p11.CKA_PUBLIC_EXPONENT, big.NewInt(int64(public.E)).Bytes()),
+	}
+}
+
+// temporaryTemplate is that of the AES key between the two layers. It can only wrap, and be wrapped.
+func temporaryTemplate(pad keyWrap) template {
+	return template{
+		attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_AES), attr(p11.CKA_VALUE_LEN, keySize),
+		attr(p11.CKA_TOKEN, false), attr(p11.CKA_PRIVATE, true), pad.only(),
+	}.with(rewrapTemplate()...).with(usage(p11.CKA_WRAP)...)
+}

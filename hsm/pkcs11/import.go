@@ -1,0 +1,253 @@
+//go:build cgo && unix
+
+package pkcs11
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	p11 "github.com/miekg/pkcs11"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/internal/drain"
+)
+
+// An import takes the steps of CKM_RSA_AES_KEY_WRAP one by one, because more devices have them than have that mechanism:
+//
+//	import key --OAEP--> temporary AES key --RFC 5649--> the key, unreadable and without rights --RFC 5649 under the master--> blob
+
+var _ hsm.Importer = (*Token)(nil)
+
+// importBits gives an import key 128 bits of strength (SP 800-57 Part 1 §5.6.1), like that of the soft token.
+const importBits = 3072
+
+// importSession owns the import keys of a master session, and every temporary object of an import. It is not the master session itself,
+// because generating an RSA key takes seconds, during which no key could be opened.
+type importSession struct {
+	mu     sync.Mutex
+	handle p11.SessionHandle // 0 until the first import key
+}
+
+func (i *importSession) with(l *link, f func(p11.SessionHandle) error) (err error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	defer l.calls.leave(l.calls.enter())
+	if i.handle == 0 {
+		if i.handle, err = l.ownSession(); err != nil {
+			return err
+		}
+	}
+	return l.withRoom(i.handle, f)
+}
+
+func (i *importSession) close(l *link) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.handle != 0 {
+		l.closeSession(i.handle)
+	}
+}
+
+// importKey is a copy of the master session, so that sealing destroys it.
+type importKey struct {
+	hsm.Redacted
+	*drain.Copy
+	session *session
+	pair    *importPair
+	public  []byte
+	used    atomic.Bool
+}
+
+// NewImportKey implements hsm.Importer.
+func (t *Token) NewImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey, error) {
+	s, err := t.enter(ctx, "make an import key")
+	if err != nil {
+		return nil, err
+	}
+	defer s.End()
+	if _, err := hsm.ParseForm(string(form)); err != nil && form != "" {
+		return nil, err
+	}
+	hash, err := t.oaep.in.find(form)
+	if err != nil {
+		return nil, fmt.Errorf("%w: importing into %s: %w", hsm.ErrUnsupported, t.info.Model, err)
+	}
+	k := &importKey{session: s}
+	err = s.imports.with(s.link, func(w p11.SessionHandle) (err error) {
+		k.pair, err = s.link.newOneTimePair(w, cmp.Or(t.importBits, importBits))
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("generating an import key: %w", s.link.fault(err))
+	}
+	k.pair.oaep, k.Copy = hash, s.Adopt(k.destroy)
+	if k.public, err = x509.MarshalPKIXPublicKey(k.pair.public); err != nil {
+		k.Release()
+		return nil, fmt.Errorf("encoding an import key: %w", err)
+	}
+	return k, nil
+}
+
+// onlyUnwraps is what an import key imposes on the temporary AES key. A key that could decrypt, or be read, would reveal the material.
+func onlyUnwraps() template {
+	return template{attr(p11.CKA_SENSITIVE, true), attr(p11.CKA_EXTRACTABLE, false)}.with(usage(p11.CKA_UNWRAP)...)
+}
+
+// newOneTimePair generates an import key.
+func (l *link) newOneTimePair(w p11.SessionHandle, bits int) (*importPair, error) {
+	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, onlyUnwraps())
+	defer release()
+	return l.newImportPair(w, bits, template{attr(p11.CKA_COPYABLE, false), mechanisms(p11.CKM_RSA_PKCS_OAEP), restrict})
+}
+
+func (k *importKey) destroy() {
+	s := k.session
+	if s.link.lost.Load() != nil {
+		return // the object was lost too
+	}
+	_ = s.imports.with(s.link, func(w p11.SessionHandle) error { // the session is open, so this cannot fail
+		s.destroyOn(w, k.pair.private)
+		return nil
+	})
+}
+
+// Form implements hsm.ImportKey.
+func (k *importKey) Form() hsm.Form { return k.pair.oaep.form }
+
+// PublicKey implements hsm.ImportKey.
+func (k *importKey) PublicKey() []byte { return bytes.Clone(k.public) }
+
+// Destroy implements hsm.ImportKey.
+func (k *importKey) Destroy() { k.Release() }
+
+// Import implements hsm.ImportKey.
+func (k *importKey) Import(ctx context.Context, b hsm.Binding, wrapped []byte) (hsm.WrappedKey, error) {
+	s := k.session
+	if err := ctx.Err(); err != nil {
+		return hsm.WrappedKey{}, fmt.Errorf("import: %w", err)
+	}
+	if err := s.info.Accepts(b); err != nil {
+		return hsm.WrappedKey{}, err
+	}
+	if err := k.Begin(); err != nil {
+		return hsm.WrappedKey{}, s.token.why(err)
+	}
+	defer k.End()
+	if k.used.Swap(true) {
+		return hsm.WrappedKey{}, fmt.Errorf("%w: the import key was used already", hsm.ErrClosed)
+	}
+	defer k.Release()
+	if err := hsm.Imports(s.token, b.Algorithm); err != nil {
+		return hsm.WrappedKey{}, err
+	}
+	out, err := k.take(ctx, b, wrapped)
+	if err != nil {
+		return hsm.WrappedKey{}, s.link.fault(err)
+	}
+	return out, nil
+}
+
+// take wraps the material under the master, and then opens the result as every node will. That proves the pair.
+func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (out hsm.WrappedKey, err error) {
+	s := k.session
+	a, err := lookup(b.Algorithm)
+	if err != nil {
+		return out, err
+	}
+	if err := hsm.NeedsPublicKey(a.id, imported); err != nil {
+		return out, err
+	}
+	b.Generation = s.info.Generation
+	wrapped, spki, _ := hsm.CutPublicKey(imported) // NeedsPublicKey has parsed it
+	if n := len(wrapped) - k.pair.public.Size(); len(imported) > hsm.MaxImport || n < 16 || n%8 != 0 {
+		return out, hsm.NotUnwrapped(k.Form())
+	}
+	err = s.imports.with(s.link, func(w p11.SessionHandle) error {
+		out = hsm.WrappedKey{Binding: b}
+		out.Binding.PublicKey = spki
+		return s.link.withImported(w, k.pair, a, wrapped, func(o p11.ObjectHandle) error { return s.wrapImported(w, a, o, &out) })
+	})
+	if err != nil {
+		return out, k.blame(a, err)
+	}
+	if err := out.Validate(); err != nil {
+		return out, k.blame(a, err)
+	}
+	if out.MAC, err = s.mac(ctx, hsm.BindingMessage(out.Binding, out.Blob)); err != nil {
+		return out, fmt.Errorf("binding a key: %w", err)
+	}
+	r, err := s.unwrapKey(ctx, a, out)
+	if errors.Is(err, hsm.ErrWrappedKey) {
+		return out, k.blame(a, err)
+	} else if err != nil {
+		return out, err
+	}
+	r.release()
+	return out, nil
+}
+
+// blame gives one error for everything that the device refuses, because its codes do not tell a damaged wrapping from a wrong key.
+func (k *importKey) blame(a *algorithm, err error) error {
+	if isTransient(err) || errors.Is(err, ErrModule) {
+		return err
+	}
+	k.session.token.log.Debug("the device refused imported material", "algorithm", a.id, "err", err)
+	return fmt.Errorf("%w; or it is not a key for %s, or an appended public key does not belong to it", hsm.NotUnwrapped(k.Form()), a.id)
+}
+
+// withImported unwraps both layers of wrapped, and lends the key to f. It destroys the key and the temporary AES key on every path.
+func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm, wrapped []byte, f func(p11.ObjectHandle) error) (err error) {
+	m, size := l.token.module, pair.public.Size()
+	opening, release := nested(p11.CKA_UNWRAP_TEMPLATE, rewrapTemplate())
+	defer release()
+	temporary := masterTemplate(labelImportPair, nil, false, p11.CKK_AES).with(usage(p11.CKA_UNWRAP)...).with(l.pad.only(), opening)
+	kek, err := m.ctx.UnwrapKey(w, pair.oaep.mechanism(), pair.private, wrapped[:size], temporary)
+	if err != nil {
+		return check("C_UnwrapKey", err)
+	}
+	defer func() { err = errors.Join(err, m.destroyTransit(w, kek)) }()
+	if err := m.isRestricted(w, kek); err != nil {
+		return err
+	}
+	object, err := m.ctx.UnwrapKey(w, l.pad.mechanism(), kek, wrapped[size:], a.passingCopy())
+	if err != nil {
+		return check("C_UnwrapKey", err)
+	}
+	defer func() { err = errors.Join(err, m.destroyTransit(w, object)) }()
+	if err := m.isProtected(w, object, true); err != nil {
+		return err
+	}
+	return f(object)
+}
+
+// wrapImported fills in k's blob, and its alias or the public key that the device can show.
+func (s *session) wrapImported(w p11.SessionHandle, a *algorithm, object p11.ObjectHandle, k *hsm.WrappedKey) (err error) {
+	m := s.token.module
+	if k.Blob, err = m.wrap(w, s.link.pad.number, s.kek(k.Binding.Exportable), object); err != nil {
+		return err
+	}
+	k.MAC = make([]byte, macSize) // the caller computes it
+	switch {
+	case !a.isPair():
+		other, err := m.wrap(w, s.link.pad.number, s.kek(!k.Binding.Exportable), object)
+		defer clear(other) // wrapped under the key for exports, a secret could leave that must not
+		alias := sha256.Sum256(other)
+		k.Alias = alias[:]
+		return err
+	case k.Binding.PublicKey == nil:
+		public, err := a.public(m, w, object)
+		if err != nil {
+			return err
+		}
+		k.Binding.PublicKey, err = hsm.MarshalPublicKey(a.id, public)
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+//go:build cgo && unix
+
+package pkcs11
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+
+	p11 "github.com/miekg/pkcs11"
+
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+	"github.com/conclave-vault/conclave/hsm/soft"
+)
+
+// oaepSupport says with which hashes the device takes keys in and hands them out.
+type oaepSupport struct{ in, out oaepTrials }
+
+// oaepTrials has the outcome for each of oaepHashes: nil if it works.
+type oaepTrials []error
+
+// forms lists the forms that work, the best first.
+func (trials oaepTrials) forms() []string {
+	forms := []string{}
+	for i, err := range trials {
+		if err == nil {
+			forms = append(forms, string(oaepHashes[i].form))
+		}
+	}
+	return forms
+}
+
+// find returns the hash of a form that works, or of the best one for an empty form. The error says what is missing, and what works.
+func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
+	var missing faults
+	for i, err := range trials {
+		switch hash := oaepHashes[i]; {
+		case form != "" && form != hash.form:
+		case err == nil:
+			return hash, nil
+		default: // %v: the device's answer at the probe says nothing about the present call
+			missing = append(missing, fmt.Errorf("CKM_RSA_PKCS_OAEP with %s: %v", hash.name, err)) //nolint:errorlint // see above
+		}
+	}
+	if missing == nil {
+		missing = faults{fmt.Errorf("the form %s is not available on PKCS #11 devices, which need an RSA key", form)}
+	}
+	if forms := trials.forms(); len(forms) > 0 {
+		return oaepHash{}, fmt.Errorf("%w; this device has --form %s", missing, forms[0])
+	}
+	return oaepHash{}, missing
+}
+
+// probeOAEP imports and exports a known secret with each hash. It generates an RSA key, so it runs once in a process for each model.
+// An error means that the device could not be tried.
+func (s *session) probeOAEP() (oaepSupport, error) {
+	m, model := s.token.module, s.token.info.Model
+	m.rsa.mu.Lock()
+	defer m.rsa.mu.Unlock()
+	if found, known := m.rsa.oaep[model]; known {
+		return found, nil
+	}
+	trial, err := s.newOAEPTrial()
+	if err != nil {
+		return oaepSupport{}, err
+	}
+	var found oaepSupport
+	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the pair
+		pair, noPair := s.link.newOneTimePair(w, smallestRSA)
+		for _, hash := range oaepHashes {
+			in := noPair
+			if noPair == nil {
+				pair.oaep = hash
+				in = trial.in(w, pair)
+			}
+			found.in, found.out = append(found.in, in), append(found.out, trial.out(w, hash))
+		}
+		all := slices.Concat(found.in, found.out)
+		if i := slices.IndexFunc(all, isTransient); i >= 0 {
+			return all[i]
+		}
+		return nil
+	})
+	if err == nil && slices.Contains(found.in, nil) && slices.Contains(found.out, nil) { // a failure may have been an accident
+		if m.rsa.oaep == nil {
+			m.rsa.oaep = make(map[string]oaepSupport)
+		}
+		m.rsa.oaep[model] = found
+	}
+	return found, err
+}
+
+// oaepTrial is a secret that Go knows, with its blob under the probing master's wrap-export, and a recipient's key.
+type oaepTrial struct {
+	*session
+	algorithm    *algorithm
+	secret, blob []byte
+	recipient    *rsa.PrivateKey
+}
+
+func (s *session) newOAEPTrial() (t oaepTrial, err error) {
+	t = oaepTrial{session: s, secret: make([]byte, keySize)}
+	_, _ = rand.Read(t.secret) // it never fails
+	if t.algorithm, err = lookup(hsm.AES256GCM); err != nil {
+		return t, err
+	}
+	if t.blob, err = keywrap.Wrap(s.probing.WrapExport, t.secret); err != nil {
+		return t, err
+	}
+	der, _, err := soft.Sample(hsm.RSA2048)
+	if err != nil {
+		return t, err
+	}
+	key, err := x509.ParsePKCS8PrivateKey(der)
+	t.recipient, _ = key.(*rsa.PrivateKey)
+	return t, err
+}
+
+var errOtherKey = errors.New("the result is another key")
+
+func (t oaepTrial) in(w p11.SessionHandle, pair *importPair) error {
+	wrap := keywrap.WrapRSA
+	if pair.oaep.form == hsm.FormRSASHA1 {
+		wrap = keywrap.WrapRSASHA1
+	}
+	wrapped, err := wrap(pair.public, t.secret)
+	if err != nil {
+		return err
+	}
+	m := t.token.module
+	err = t.link.withImported(w, pair, t.algorithm, wrapped, func(o p11.ObjectHandle) error {
+		blob, err := m.wrap(w, t.link.pad.number, t.export, o)
+		if err == nil && !bytes.Equal(blob, t.blob) {
+			return errOtherKey
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	readable, err := m.ctx.UnwrapKey(w, pair.oaep.mechanism(), pair.private, wrapped[:pair.public.Size()], template{
+		attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_AES), attr(p11.CKA_TOKEN, false),
+		attr(p11.CKA_SENSITIVE, false), attr(p11.CKA_EXTRACTABLE, true),
+	})
+	if err == nil {
+		return errors.Join(fmt.Errorf("%w: CKA_UNWRAP_TEMPLATE of an import key", errNotEnforced), m.destroyTransit(w, readable))
+	}
+	return nil
+}
+
+func (t oaepTrial) out(w p11.SessionHandle, hash oaepHash) error {
+	wrapped, err := t.wrapOut(w, t.algorithm, t.blob, outward{public: &t.recipient.PublicKey, oaep: hash})
+	if err != nil {
+		return err
+	}
+	unwrap := keywrap.UnwrapRSA
+	if hash.form == hsm.FormRSASHA1 {
+		unwrap = keywrap.UnwrapRSASHA1
+	}
+	if got, err := unwrap(t.recipient, wrapped); err != nil || !bytes.Equal(got, t.secret) {
+		return errOtherKey
+	}
+	return nil
+}

@@ -1,0 +1,22 @@
+package hsm
+
+import (
+	"fmt"
+
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+)
+
+// Wrap wraps material to the recipient's key in the recipient's form, in this process. ErrInput for the zero Recipient.
+func (r Recipient) Wrap(material []byte) ([]byte, error) {
+	switch r.form {
+	case FormRSA:
+		return keywrap.WrapRSA(r.rsa, material)
+	case FormRSASHA1:
+		return keywrap.WrapRSASHA1(r.rsa, material)
+	case FormOAEP:
+		return keywrap.WrapOAEP(r.rsa, material)
+	case FormECDH:
+		return keywrap.WrapECDH(r.ecdh, material)
+	}
+	return nil, fmt.Errorf("%w: no recipient", ErrInput)
+}

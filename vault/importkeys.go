@@ -1,0 +1,177 @@
+package vault
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+const (
+	// importKeyLife is how long an import key waits for its material: enough to carry a file to the machine that has it, and to the
+	// officer who brings it.
+	importKeyLife = time.Hour
+	// maxImportKeys bounds those that wait for their material in one token: each costs memory there and seconds of a processor.
+	maxImportKeys = 16
+	// spareImportKeys more may wait, each of an identity that has no other here: else one who may import could keep everybody from it, hour after hour.
+	// Each administrator has one beyond that, because he may have to import a stolen key in order to report it.
+	spareImportKeys = 48
+	// maxOutcomes bounds the used ones that are remembered, some 5 KiB each; the oldest is forgotten first.
+	maxOutcomes = 1000
+)
+
+// ImportKey is what a client wraps material to. Its private half is in the token of Node only, for one import of Name with Algorithm; an open one has no Algorithm, and takes any key.
+type ImportKey struct {
+	ID        string        `cbor:"id"` // NODE/UUID
+	Node      fsm.NodeID    `cbor:"node"`
+	Name      fsm.KeyName   `cbor:"name"`
+	Algorithm hsm.Algorithm `cbor:"algorithm"`
+	Form      hsm.Form      `cbor:"form"`       // of wrapping
+	PublicKey []byte        `cbor:"public_key"` // DER SubjectPublicKeyInfo
+	ExpiresAt time.Time     `cbor:"expires_at"`
+	Index     uint64        `cbor:"index"`               // of that node's state when it was made
+	InDevice  bool          `cbor:"in_device,omitempty"` // see hsm.Info.Opaque
+}
+
+// fits refuses material that is certain to fail, before the import key is spent on it.
+func (k ImportKey) fits(q importQuery) error {
+	if q.Form != "" && q.Form != k.Form {
+		return fmt.Errorf("%w: the import key takes the form %s, but the material is wrapped as %s; wrap it again with that hash "+
+			"(hash_function in Vault's API), or use conclave key import", control.ErrInvalid, k.Form, q.Form)
+	}
+	if k.InDevice {
+		return hsm.NeedsPublicKey(q.Algorithm, q.Wrapped)
+	}
+	return nil
+}
+
+// importKeys are those of this node: in memory only, so a restart or a seal order ends them.
+type importKeys struct {
+	mu   sync.Mutex
+	held map[string]*heldImport
+}
+
+// heldImport is one, before its import and after it: the outcome stays until it expires, so that a client who lost the answer gets it by
+// the same request.
+type heldImport struct {
+	ImportKey
+	owner    policy.Principal
+	key      hsm.ImportKey
+	deadline time.Time // by the monotonic clock: the wall clock may be set back
+	used     bool      // with importKeys.mu: it waits no more
+
+	mu      sync.Mutex // one import at a time
+	request fsm.RequestID
+	asked   [sha256.Size]byte // what that request was for
+	outcome *imported
+	failure string // why it has none
+}
+
+func (k *importKeys) full(owner fsm.Actor) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.roomLocked(owner)
+}
+
+func (k *importKeys) roomLocked(owner fsm.Actor) error {
+	waiting, has := 0, false
+	for _, h := range k.held {
+		if !h.used {
+			waiting++
+			has = has || h.owner.ID == owner
+		}
+	}
+	if has && waiting >= maxImportKeys || waiting >= maxImportKeys+spareImportKeys && owner.Role() != fsm.RoleAdministrator {
+		return fmt.Errorf("%w: this node has %d unused ones, which is the limit; use them, or wait until they expire (%s after they were made)",
+			control.ErrImportKeys, waiting, importKeyLife)
+	}
+	return nil
+}
+
+// spend makes room for another one.
+func (k *importKeys) spend(h *heldImport) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	h.used = true
+	used, oldest := 0, h
+	for _, other := range k.held {
+		if other.used {
+			used++
+			if other.deadline.Before(oldest.deadline) {
+				oldest = other
+			}
+		}
+	}
+	if used > maxOutcomes {
+		delete(k.held, oldest.ID)
+	}
+}
+
+func (k *importKeys) put(h *heldImport) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if err := k.roomLocked(h.owner.ID); err != nil {
+		return err
+	}
+	if k.held == nil {
+		k.held = map[string]*heldImport{}
+	}
+	k.held[h.ID] = h
+	return nil
+}
+
+// find gives the import key of a query to whom it was made for, and for what.
+func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	h, found := k.held[q.ImportKey]
+	switch {
+	case !found || !now.Before(h.deadline) || h.owner.ID != q.Caller.ID:
+		return nil, fmt.Errorf("%w: you have no import key %.100q on this node. An import key works once, expires after %s, and is lost when the node is sealed or restarted; make a new one with: conclave key import-key create",
+			guard.ErrNotFound, q.ImportKey, importKeyLife)
+	case h.Algorithm != "" && (h.Name != q.Name || h.Algorithm != q.Algorithm):
+		return nil, fmt.Errorf("%w: this import key is only for key %s with algorithm %s", control.ErrInvalid, h.Name, h.Algorithm)
+	}
+	return h, nil
+}
+
+// open is the newest open one that waits for its owner's material; zero if there is none.
+func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, h := range k.held {
+		if h.Algorithm == "" && h.owner.ID == owner && !h.used && time.Now().Before(h.deadline) && h.ExpiresAt.After(newest.ExpiresAt) {
+			newest = h.ImportKey
+		}
+	}
+	return newest, nil
+}
+
+// drop destroys those that are to go.
+func (k *importKeys) drop(gone func(*heldImport) bool) {
+	k.mu.Lock()
+	var dropped []*heldImport
+	for id, h := range k.held {
+		if gone(h) {
+			delete(k.held, id)
+			dropped = append(dropped, h)
+		}
+	}
+	k.mu.Unlock()
+	for _, h := range dropped {
+		h.key.Destroy()
+	}
+}
+
+// forgetImportKeys destroys what expired, and on a sealed node everything.
+func (ks *Keys) forgetImportKeys() {
+	sealed, now := !ks.seal.Holds(), time.Now()
+	ks.imports.drop(func(h *heldImport) bool { return sealed || !now.Before(h.deadline) })
+}
