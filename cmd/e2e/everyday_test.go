@@ -40,7 +40,6 @@ func everyDay(t *testing.T, c *devCluster) {
 			"--to ik.pem", "--to ik.pem --fingerprint $(openssl pkey -pubin -in ik.pem -outform DER | openssl sha256 -r | cut -c -64)",
 			"--to bank.pem", "--to bank.pem --fingerprint $(openssl pkey -pubin -in bank.pem -outform DER | openssl sha256 -r | cut -c -64)"}},
 		{manualtest.Open(t, "certificates.md").Script(), nil},
-		{manualtest.Open(t, "programs.md").Script(), []string{"conclave pki renew", "conclave pki issue --role user --name batch --out batch/\nconclave pki renew", " app.crt", " batch/batch.crt", " app.key", " batch/batch.key", " ca.crt", " batch/ca.crt"}},
 		{manualtest.Open(t, "rest.md").Script(), nil},
 		{manualtest.Open(t, "audit.md").Script(), []string{"conclave log keys", "cp log.jsonl old.jsonl\nconclave log keys",
 			"conclave usage verify --data-dir data --node", "# the first anchor takes a minute: see TestACutOffEndIsProven", "--data-dir data", "--data-dir " + c.nodes[0].data()}},
@@ -78,12 +77,12 @@ except BlockingIOError: pass'
 		conclave key resume payments/eu --reason "it is over"`)
 }
 
-// pythonOfThePage is the program that a page shows.
+// pythonOfThePage is the last program that a page shows.
 func pythonOfThePage(t *testing.T, page string) string {
 	t.Helper()
-	_, after, _ := strings.Cut(manualtest.Markdown(t, page), "```python\n")
-	program, _, shown := strings.Cut(after, "```")
-	if !shown {
+	parts := strings.Split(manualtest.Markdown(t, page), "```python\n")
+	program, _, shown := strings.Cut(parts[len(parts)-1], "```")
+	if !shown || len(parts) == 1 {
 		t.Fatalf("%s shows no program in Python", page)
 	}
 	return program

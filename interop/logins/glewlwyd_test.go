@@ -145,7 +145,12 @@ func read(t *testing.T, answer *http.Response, err error) string {
 // login runs conclave login, does in a user's browser what it asks for, and returns all that it has printed.
 func (g glewlwyd) login(t *testing.T, c *rig.Cluster, user, flags string) string {
 	t.Helper()
-	command := c.Background(t, "BROWSER=true conclave login glewlwyd --file session "+flags+" && echo exit 0 || echo exit $?")
+	return g.loginAt(t, c, "glewlwyd", user, flags)
+}
+
+func (g glewlwyd) loginAt(t *testing.T, c *rig.Cluster, provider, user, flags string) string {
+	t.Helper()
+	command := c.Background(t, "BROWSER=true conclave login "+provider+" --file session "+flags+" && echo exit 0 || echo exit $?")
 	await := func(pattern string) (found []string) {
 		t.Helper()
 		rig.Eventually(t, pattern, func() error {
@@ -180,6 +185,13 @@ func (g glewlwyd) logins(t *testing.T, c *rig.Cluster) {
 
 	answer, err := g.browser(t, "sean").PostForm(g.console+"login/provider", url.Values{"provider": {"glewlwyd"}})
 	contains(t, read(t, answer, err), "glewlwyd/sean.o&#39;brien@example.com")
+
+	// Glewlwyd's tokens lack email_verified, so each login asks its userinfo endpoint, and would fail or warn if that refused.
+	c.Run(t, "conclave provider add asking --issuer "+g.url+"/api/oidc --ca id-ca.crt --audience conclave --client-secret-file secret "+
+		"--identity-claim email --trust-email --groups-claim groups --userinfo")
+	if printed := g.loginAt(t, c, "asking", "sean", ""); !strings.Contains(printed, "exit 0") || strings.Contains(printed, "userinfo") {
+		t.Errorf("with --userinfo: %s", printed)
+	}
 
 	g.register(t, "PUT /client/conclave", "code")
 	printed := g.login(t, c, "lee", "")

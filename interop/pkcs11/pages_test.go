@@ -13,6 +13,7 @@ func TestThePageOnTheToken(t *testing.T) {
 	ready(t, c)
 	contains(t, c.Run(t, "stat -c %a p11.sock"), "600")
 	contains(t, page.Next("--list-objects"), "readonly", "tools/demo@1", "sensitive, always sensitive, never extractable")
+	contains(t, page.Next("--relay"), "tools/demo@1")
 	contains(t, page.Next("key rotate"), "Verified OK")
 	contains(t, page.Next("key suspend"), "CKR_KEY_FUNCTION_NOT_PERMITTED", "tools/demo@1", "suspended")
 }

@@ -77,7 +77,7 @@ part helm "Helm installs the chart, and its pods form a cluster" slice=23 \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
   pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
 part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" slice=24 \
-  package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers" \
+  package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
   pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" slice=25 \
   package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-code sign-deb" tools="cosign" \
@@ -100,6 +100,9 @@ part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's prot
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" slice=12 \
   package=interop/balancer pages="load-balancer" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
   covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/identity/members/hosts"
+part programs "hvac, boto3, curl and Java run the examples for applications, also through the agent's port" slice=12 \
+  package=interop/programs pages="programs" install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3" \
+  covers="transport/agent/ cmd/internal/commands/integrations/agent"
 part aws-sops "SOPS encrypts through the AWS KMS API" slice=26 \
   package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
 part aws-cosign "cosign signs through the AWS KMS API" slice=25 \

@@ -1,7 +1,8 @@
 // Package agent offers the API to programs on one machine, without TLS and without credentials. It passes each call on through a client, which has both,
 // and which goes to another node when one fails. REST, Vault's API, Ethereum's JSON-RPC and gRPC share one listener.
 //
-// The agent authenticates nobody: the listener's owner decides who reaches it. It answers nothing from memory, so a revocation holds here as everywhere.
+// At a socket, its owner decides who reaches the agent. At a loopback port, callers show a token.
+// The agent answers nothing from memory, so a revocation holds here as everywhere.
 // A large batch goes to the cluster in parts: results that it gave out before a revocation reach the program when the batch ends.
 package agent
 
@@ -39,10 +40,15 @@ const (
 // Serve answers at l until ctx ends, and closes it. It passes on the RPCs for whose full name offered is true.
 func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(method string) bool) error {
 	r := relay{c, offered}
+	signer := ethereum.New(r)
+	return serve(ctx, ipcListener{l, func(in io.Reader, out io.Writer) { signer.ServeStream(ctx, in, out) }}, handler(r))
+}
+
+// handler serves every protocol that runs over HTTP.
+func handler(r relay) http.Handler {
 	rpc, web, vault := grpc.NewServer(grpc.UnknownServiceHandler(r.answer)), rest.New(r), transit.New(r, r.ready)
 	signer := ethereum.New(r)
-	l = ipcListener{l, func(in io.Reader, out io.Writer) { signer.ServeStream(ctx, in, out) }}
-	server := &http.Server{ReadTimeout: readTimeout, Protocols: new(http.Protocols), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		switch {
 		case strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
@@ -54,7 +60,11 @@ func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(m
 		default:
 			web.ServeHTTP(w, r)
 		}
-	})}
+	})
+}
+
+func serve(ctx context.Context, l net.Listener, h http.Handler) error {
+	server := &http.Server{ReadTimeout: readTimeout, Protocols: new(http.Protocols), Handler: h}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
 	ended := make(chan error, 1)

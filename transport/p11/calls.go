@@ -41,16 +41,25 @@ var calls = map[uint32]call{
 	11: {"C_CloseSession", "u", "", (*application).closeSession, nil},
 	12: {"C_CloseAllSessions", "u", "", (*application).closeAllSessions, nil},
 	13: {"C_GetSessionInfo", "u", "uuuu", (*application).sessionInfo, nil},
+	16: {"C_GetOperationState", "ufy", "ay", (*application).operationState, nil},
+	17: {"C_SetOperationState", "uayuu", "", (*application).setOperationState, nil},
 	18: {"C_Login", "uuay", "", (*application).login, nil},
 	19: {"C_Logout", "u", "", (*application).logout, nil},
 	24: {"C_GetAttributeValue", "uufA", "aAu", (*application).attributeValue, nil},
 	26: {"C_FindObjectsInit", "uaA", "", (*application).findInit, nil},
 	27: {"C_FindObjects", "ufu", "au", (*application).find, nil},
 	28: {"C_FindObjectsFinal", "u", "", (*application).findFinal, nil},
+	37: {"C_DigestInit", "uM", "", (*application).digestInit, nil},
+	38: {"C_Digest", "uayfy", "ay", (*application).digest, nil},
+	39: {"C_DigestUpdate", "uay", "", (*application).digestUpdate, nil},
+	41: {"C_DigestFinal", "ufy", "ay", (*application).digestFinal, nil},
 	42: {"C_SignInit", "uMu", "", (*application).signInit, nil},
 	43: {"C_Sign", "uayfy", "ay", (*application).sign, nil},
 	44: {"C_SignUpdate", "uay", "", (*application).signUpdate, nil},
 	45: {"C_SignFinal", "ufy", "ay", (*application).signFinal, nil},
+
+	callSaveHandles:    {"SaveHandles", "", "ay", (*application).saveHandles, nil},
+	callRestoreHandles: {"RestoreHandles", "ay", "", (*application).restoreHandles, nil},
 
 	9:  {name: "C_InitToken", refusal: errReadOnly},
 	14: {name: "C_InitPIN", refusal: errReadOnly},
@@ -84,12 +93,13 @@ type application struct {
 	unapproved  unapproved
 }
 
-// session has at most one search and one signature under way.
+// session has at most one search, one signature and one digest under way.
 type session struct {
 	flags     uint64
 	searching bool
 	found     []uint64 // handles that the program has not fetched yet
 	signing   *signing
+	digesting *digesting
 }
 
 func newApplication(t *Token, log *slog.Logger) *application {
@@ -107,12 +117,12 @@ func (a *application) answer(ctx context.Context, f frame) frame {
 	switch {
 	case f.tooLarge:
 		for _, s := range a.sessions { // it may have been a part of a message, and nothing must be signed without it
-			s.signing = nil
+			s.signing, s.digesting = nil, nil
 		}
 		err = ckrDeviceMemory.because("a call is larger than %d bytes; have the program sign in parts, or sign a digest", maxMessage)
 	case in.bad, c.run != nil && arguments != c.arguments:
 		err = errMalformed
-	case !a.initialized && number != callInitialize:
+	case !a.initialized && number != callInitialize && number != callRestoreHandles:
 		err = ckrCryptokiNotInitialized
 	case !known:
 		err = ckrFunctionNotSupported
@@ -126,10 +136,7 @@ func (a *application) answer(ctx context.Context, f frame) frame {
 		if err != error(rv) && ctx.Err() == nil {
 			a.log.Warn("refused", "call", c.name, "err", err)
 		}
-		out = nil
-		out.uint32(0) // the number of an error
-		out.bytes([]byte("u"))
-		out.ulong(uint64(rv))
+		out = failure(rv)
 	}
 	return frame{serial: f.serial, body: out}
 }
@@ -209,7 +216,12 @@ func (a *application) tokenInfo(_ context.Context, in *decoder, out *encoder) er
 
 func (a *application) mechanismList(_ context.Context, in *decoder, out *encoder) error {
 	id, room := in.ulong(), in.room()
-	out.ulongs(slices.Sorted(maps.Keys(mechanisms)), room)
+	all := slices.Collect(maps.Keys(mechanisms))
+	for _, h := range hashes {
+		all = append(all, h.mechanism)
+	}
+	slices.Sort(all)
+	out.ulongs(all, room)
 	return ofSlot(in, id)
 }
 
@@ -219,6 +231,8 @@ func (a *application) mechanismInfo(_ context.Context, in *decoder, out *encoder
 		return err
 	}
 	switch m, known := mechanisms[number]; {
+	case hashOfDigest(number) != 0:
+		out.ulong(0, 0, ckfDigest)
 	case !known:
 		return ckrMechanismInvalid
 	case m.keyType == ckkRSA:

@@ -29,6 +29,7 @@ const (
 	ckfRWSession          = 0x002 // of a session
 	ckfSerialSession      = 0x004
 	ckfSign               = 0x0000800 // of a mechanism
+	ckfDigest             = 0x0000400
 	ckfECPrimeField       = 0x0100000
 	ckfECNamedCurve       = 0x0800000
 	ckfECUncompressed     = 0x1000000
@@ -116,6 +117,8 @@ const (
 	ckrUserTypeInvalid             code = 0x103
 	ckrRandomNoRNG                 code = 0x121
 	ckrBufferTooSmall              code = 0x150
+	ckrSavedStateInvalid           code = 0x160
+	ckrStateUnsaveable             code = 0x180
 	ckrCryptokiNotInitialized      code = 0x190
 	ckrFunctionRejected            code = 0x200
 )

@@ -178,6 +178,9 @@ func (a *application) findInit(ctx context.Context, in *decoder, _ *encoder) err
 			a.objects = append(a.objects, o)
 			a.handles[o.identity] = uint64(len(a.objects))
 		}
+		if at := &a.objects[a.handles[o.identity]-1]; *at == nil { // it was absent when the handles were restored
+			*at = o
+		}
 		found = append(found, a.handles[o.identity])
 	}
 	if name := nameIn(template); name != "" && len(found) == 0 {

@@ -168,6 +168,9 @@ func FuzzEveryCallHasAWellFormedAnswer(f *testing.F) {
 	f.Add(request("C_GetSlotList", true, uint32(1)), request("C_GetSlotInfo", slot), request("C_GetTokenInfo", slot))
 	f.Add(request("C_GetMechanismList", slot, uint32(99)), request("C_GetMechanismInfo", slot, 1), request("C_GetMechanismInfo", slot, 0x1041))
 	f.Add(request("C_Login", 1, ckuUser, array(nil)), request("C_GetSessionInfo", 1), request("C_Logout", 1))
+	f.Add(request("C_DigestInit", 1, uint32(0x250), uint32(absent)), request("C_GetOperationState", 1, uint32(999)), request("SaveHandles"))
+	f.Add(request("C_SetOperationState", 1, array(wire(0x250, true, []byte("sha\x03"), make([]byte, 104))), 0, 0),
+		request("C_DigestFinal", 1, uint32(64)), request("RestoreHandles", array(wire(true, 1, uint32(1), 1, 4, make([]byte, 32)))))
 	f.Fuzz(func(t *testing.T, first, second, third []byte) {
 		a := newApplication(w.token, slog.New(slog.DiscardHandler))
 		a.initialized, a.objects, a.sessions[1], a.lastSession = true, objects[:len(objects):len(objects)], &session{}, 1

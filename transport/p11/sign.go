@@ -29,7 +29,7 @@ type signing struct {
 
 func (a *application) signInit(_ context.Context, in *decoder, _ *encoder) error {
 	handle := in.ulong()
-	number, parameter := in.mechanism()
+	number, parameter := in.mechanism(1)
 	o := a.object(in.ulong())
 	s, err := a.session(in, handle)
 	switch m, known := mechanisms[number]; {

@@ -195,11 +195,12 @@ func (d *decoder) wanted() (all []wanted) {
 	return all
 }
 
-// mechanism reads a mechanism that is followed by one handle. The parameter is what lies between, because releases of p11-kit frame it differently
+// mechanism reads a mechanism that is followed by this many handles.
+// The parameter is what lies between, because releases of p11-kit frame it differently
 // under the same version: "none" is nothing, a zero byte or the length of an empty string, and the newest put a byte 1 before the 24 bytes of PSS.
-func (d *decoder) mechanism() (number uint64, parameter []byte) {
+func (d *decoder) mechanism(handles int) (number uint64, parameter []byte) {
 	number = uint64(d.uint32())
-	parameter = d.take(uint32(max(len(d.rest)-8, 0)))
+	parameter = d.take(uint32(max(len(d.rest)-8*handles, 0)))
 	switch p := string(parameter); {
 	case p == "\x00", p == "\x00\x00\x00\x00", p == "\xff\xff\xff\xff":
 		return number, nil
@@ -207,6 +208,14 @@ func (d *decoder) mechanism() (number uint64, parameter []byte) {
 		return number, parameter[1:]
 	}
 	return number, parameter
+}
+
+// failure is the body of an answer with an error.
+func failure(rv code) (out encoder) {
+	out.uint32(0) // the number of an error
+	out.bytes([]byte("u"))
+	out.ulong(uint64(rv))
+	return out
 }
 
 // encoder writes the results of a call.

@@ -59,3 +59,14 @@ key 5 is skipped: it is not a JSON object`
 	s.publish(forEncryption)
 	s.answers(nil, "key 1 is skipped: it is for encryption")
 }
+
+func FuzzAStoredKeySetReadsBack(f *testing.F) {
+	f.Add([]byte(`{"keys": [{"kty": "RSA", "n": "+/8=", "e": "AQAB", "x5c": ["AAAA"]}, {"use": "enc"}]}`))
+	f.Add([]byte(`{"keys": [null, 7]}`))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		oidc.SkippedInFile(file)
+		if stored, err := oidc.ReadKeySet(file); err == nil && len(oidc.SkippedInFile(stored)) > 0 {
+			t.Errorf("%s is stored as %s", file, stored)
+		}
+	})
+}

@@ -22,13 +22,16 @@ import (
 )
 
 func agentCommand(e *cli.Env) *cobra.Command {
-	var socket, group string
+	var socket, group, address, tokenFile string
 	var noRenew bool
 	c := &cobra.Command{
-		Use: "agent", Short: "Serve the API on a Unix socket for programs that have no credential", Args: cobra.NoArgs,
+		Use: "agent", Short: "Serve the API on a Unix socket or a loopback port for programs that have no credential", Args: cobra.NoArgs,
 		Long: `Run an agent that calls the cluster with your token or certificate, and renews it before it expires. Programs on this
 machine connect to the socket with REST, gRPC or Ethereum's JSON-RPC, without TLS. Anyone who can open the socket acts as you, but
-cannot create, renew or revoke credentials. The agent runs in the foreground.`,
+cannot create, renew or revoke credentials. The agent runs in the foreground.
+
+For programs that cannot use a socket, --listen serves a loopback port. Each request there must carry the token from
+--listen-token-file, as Authorization: Bearer or as X-Vault-Token. See conclave help programs.`,
 		Example: "  conclave agent --token-file shop.token --socket /run/shop/conclave.sock",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			brief, cancel := context.WithTimeout(cmd.Context(), 3*time.Second) // without a quorum it may still have to decrypt
@@ -39,14 +42,34 @@ cannot create, renew or revoke credentials. The agent runs in the foreground.`,
 			} else if err != nil {
 				e.Say("warning: the cluster does not answer yet: %v", err)
 			}
-			l, err := listenUnix(socket, group)
-			if err != nil {
-				return cli.BadArgument("--socket: "+err.Error(), "")
+			var port, unix net.Listener
+			var token string
+			if cmd.Flags().Changed("listen") {
+				if port, err = agent.ListenLoopback(address); err != nil {
+					return cli.BadArgument("--listen: "+err.Error(), "")
+				}
+				defer func() { _ = port.Close() }() // for the errors below; serving closes it too
+				if token, err = portToken(tokenFile); err != nil {
+					return cli.BadArgument("--listen-token-file: "+err.Error(), "")
+				}
 			}
-			e.Say("conclave agent: ready at %s", socket)
+			if cmd.Flags().Changed("socket") || port == nil {
+				if unix, err = listenUnix(socket, group); err != nil {
+					return cli.BadArgument("--socket: "+err.Error(), "")
+				}
+			} else if group != "" {
+				return cli.BadArgument("--group applies only to --socket", "give other users a copy of the --listen-token-file")
+			}
 			g, ctx := errgroup.WithContext(cmd.Context())
 			cmd.SetContext(ctx)
-			g.Go(func() error { return agent.Serve(ctx, l, c, api.Relayed) })
+			if unix != nil {
+				e.Say("conclave agent: ready at %s", socket)
+				g.Go(func() error { return agent.Serve(ctx, unix, c, api.Relayed) })
+			}
+			if port != nil {
+				e.Say("conclave agent: ready at http://%s", port.Addr())
+				g.Go(func() error { return agent.ServeLoopback(ctx, port, token, c, api.Relayed) })
+			}
 			if !noRenew {
 				credentials.KeepRenewing(e, cmd, c)
 			}
@@ -57,7 +80,10 @@ cannot create, renew or revoke credentials. The agent runs in the foreground.`,
 	c.Flags().StringVar(&group, "group", "", "also allow this group to open the socket")
 	c.Flags().BoolVar(&noRenew, "no-renew", false,
 		"do not renew the credential, for example if an external CA does; changed files are still reloaded")
-	cli.Required(c, "socket")
+	c.Flags().StringVar(&address, "listen", "", "loopback `address` to serve, such as 127.0.0.1:8100")
+	c.Flags().StringVar(&tokenFile, "listen-token-file", "", "`file` with the token that callers of --listen must send; created if absent")
+	c.MarkFlagsOneRequired("socket", "listen")
+	c.MarkFlagsRequiredTogether("listen", "listen-token-file")
 	return c
 }
 

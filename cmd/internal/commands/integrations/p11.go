@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -16,15 +17,20 @@ import (
 	"github.com/conclave-vault/conclave/transport/p11"
 )
 
+// relayPatience covers a restart of the token by a service manager.
+const relayPatience = 10 * time.Second
+
 func p11Command(e *cli.Env) *cobra.Command {
 	var cfg p11.Config
 	var socket, group string
-	var noRenew bool
+	var noRenew, relay bool
 	c := &cobra.Command{
 		Use: "p11", Short: "Offer signing keys as a PKCS #11 token, to ssh, openssl and others", Args: cobra.NoArgs,
 		Long: `Programs load p11-kit-client.so (Debian: p11-kit-modules), which connects to the socket given by
 P11_KIT_SERVER_ADDRESS=unix:path=PATH. The token is read-only and has no PIN: anyone who can open the socket signs as you. Each
 version of a key is an object, with the label NAME@VERSION.
+
+A program that must outlast a restart of the token uses P11_KIT_SERVER_ADDRESS="|conclave p11 --relay --socket PATH" instead.
 
 The command runs in the foreground, renews your token or certificate before it expires, and logs each signature and the reason for
 each refusal. See conclave help pkcs11.`,
@@ -65,6 +71,15 @@ each refusal. See conclave help pkcs11.`,
 			return g.Wait()
 		}),
 	}
+	serve := c.RunE
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if !relay {
+			return serve(cmd, args)
+		}
+		r := p11.Relay{Socket: socket, Patience: relayPatience, Logger: slog.New(slog.NewTextHandler(e.Deps.Stderr, nil))}
+		return r.Run(cmd.Context(), e.Deps.Stdin, e.Deps.Stdout)
+	}
+	c.Flags().BoolVar(&relay, "relay", false, "connect one program to the token at --socket, across restarts; p11-kit runs this")
 	c.Flags().StringVar(&socket, "socket", "", "`path` of the socket; only you can open it")
 	c.Flags().StringVar(&group, "group", "", "also allow this group to open the socket")
 	listflag.LinesVar(c.Flags(), &cfg.Keys, "offer",
@@ -75,6 +90,9 @@ each refusal. See conclave help pkcs11.`,
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "log the digest instead of signing it, for use with conclave request approve --digest")
 	c.Flags().BoolVar(&noRenew, "no-renew", false,
 		"do not renew the credential, for example if an external CA does; changed files are still reloaded")
+	for _, ofTheToken := range []string{"group", "offer", "certificates", "wait-for-approval", "dry-run", "no-renew"} {
+		c.MarkFlagsMutuallyExclusive("relay", ofTheToken)
+	}
 	e.CompleteFlag(c, "offer", cli.KeyNames)
 	cli.Required(c, "socket")
 	return c

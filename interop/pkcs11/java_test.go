@@ -1,0 +1,58 @@
+package pkcs11
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+	"github.com/conclave-vault/conclave/interop/rig"
+)
+
+// TestJavaServesTLS13ThroughRestarts has OpenSSL verify the handshakes of two JVMs. One prefers the token to its own providers, so it
+// also hashes there. They and an ssh-agent outlast a token that is stopped and one that is killed.
+func TestJavaServesTLS13ThroughRestarts(t *testing.T) {
+	c := rig.Start(t, "--nodes", "1")
+	c.Run(t, `mkdir certs; conclave key create web --algorithm rsa-2048; conclave key public web >web.pem
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=Root -keyout root.key -out root.pem
+		openssl x509 -new -subj /CN=web -force_pubkey web.pem -CA root.pem -CAkey root.key -out certs/web.pem`)
+	token := startToken(t, c, "--offer web --certificates certs")
+	c.Run(t, "jar cf app.jar web.pem; "+jarsigner+" -sigalg RSASSA-PSS app.jar web@1")
+	contains(t, c.Run(t, "jarsigner -verify -verbose app.jar"), "jar verified", "RSASSA-PSS")
+
+	_, relay, _ := strings.Cut(manualtest.Markdown(t, "pkcs11.md"), `export P11_KIT_SERVER_ADDRESS="|`)
+	relay, _, _ = strings.Cut(relay, "\n")
+	c.Run(t, `export P11_KIT_SERVER_ADDRESS="|`+relay)
+	withAgent(t, c)
+	c.Run(t, `eval "$(ssh-agent)"; ssh-add -s $MODULE; ssh-add -L >ssh.pub`)
+	ports := map[int]int{1: rig.Port(t), 99: rig.Port(t)}
+	for position, port := range ports {
+		java := c.Background(t, fmt.Sprintf("exec java %s/interop/pkcs11/testdata/Handshakes.java %d %d", rig.Root(), position, port))
+		t.Cleanup(func() { t.Logf("the JVM with the token at position %d:\n%s", position, java.Output()) })
+		rig.Eventually(t, "Java", func() error {
+			if !strings.Contains(java.Output(), "listening") {
+				return fmt.Errorf("it says: %s", java.Output())
+			}
+			return nil
+		})
+	}
+	use := func() {
+		t.Helper()
+		for _, port := range ports {
+			for _, hash := range []string{"256", "384", "512"} {
+				said := c.Run(t, fmt.Sprintf(`echo hello | openssl s_client -connect 127.0.0.1:%d -tls1_3 -ign_eof \
+					-sigalgs rsa_pss_rsae_sha%s:ecdsa_secp256r1_sha256 -CAfile root.pem -verify_return_error`, port, hash))
+				contains(t, said, "RSA-PSS", "Peer signing digest: SHA"+hash, "Java read hello")
+			}
+		}
+		c.Run(t, "ssh-keygen -Y sign -f ssh.pub -n file <web.pem")
+		contains(t, string(read(t, c, "p11.log")), "rsa-pss-sha256", "rsa-pss-sha384", "rsa-pss-sha512", "rsa-pkcs1-sha512")
+	}
+	use()
+	for _, signal := range []string{"TERM", "KILL"} {
+		c.Run(t, "kill -"+signal+" $(cat p11.pid)")
+		token.Stop()
+		token = startToken(t, c, "--offer web --certificates certs")
+		use()
+	}
+}

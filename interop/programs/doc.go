@@ -1,0 +1,2 @@
+// Package programs runs the manual's examples for applications with hvac, boto3, curl and a JVM.
+package programs

@@ -1,0 +1,52 @@
+package programs
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/interop/rig"
+)
+
+func TestThePageOnPrograms(t *testing.T) {
+	if !rig.Isolated(t) {
+		return
+	}
+	c := rig.Start(t)
+	port := fmt.Sprintf("127.0.0.1:%d", rig.Port(t))
+	page := c.Page(t, "programs.md", "https://conclave.example.com:8200", c.Balancer(t), "127.0.0.1:8100", port)
+	says := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is not in:\n%s", want, got)
+		}
+	}
+	save := func(language, name string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(c.Dir, name), []byte(page.Take(language)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	save("python", "with_hvac.py")
+	save("python", "with_boto3.py")
+	save("java", "Encrypt.java")
+	page.Next("key create")
+	page.Next("VAULT_ADDR")
+	page.Next("aws credential create")
+	says(c.Run(t, "/usr/bin/python3 with_hvac.py"), "hello")
+	says(c.Run(t, "/usr/bin/python3 with_boto3.py"), "hello")
+
+	page.Next("conclave agent")
+	rig.Eventually(t, "the agent", func() error { _, err := c.Try(`grep -q "ready at" agent.log`); return err })
+	says(page.Next(":decrypt"), "hello")
+	says(c.Run(t, "java Encrypt.java"), "hello")
+	says(c.Run(t, "VAULT_ADDR=http://"+port+" VAULT_TOKEN=$(cat agent.token) /usr/bin/python3 with_hvac.py"), "hello")
+	says(c.Refuses(t, "VAULT_ADDR=http://"+port+" /usr/bin/python3 with_hvac.py"), "lacks the agent's token")
+	says(c.Run(t, "stat -c %a agent.token"), "600")
+
+	const second = "conclave agent --listen 127.0.0.1:0"
+	says(c.Refuses(t, second), "listen-token-file")
+	says(c.Refuses(t, "chmod 644 agent.token; "+second+" --listen-token-file agent.token"), "chmod")
+}
