@@ -16,7 +16,8 @@
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta
 //	the lifecycle log      event, tree, floor, anchor
-//	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, revocation
+//	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, copies,
+//	                       revocation
 //	kinds of key           keykind, keykindrefusals
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients

@@ -279,6 +279,8 @@ type Key struct {
 
 	Wallet Family `cbor:"70,keyasint,omitempty" level:"2"` // empty: it is not a wallet
 	Tang   *Tang  `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
+
+	Copies []Copy `cbor:"120,keyasint,omitempty" level:"3"` // where versions were exported to, the latest last
 }
 
 // Label is a name and value that users attach to a key.

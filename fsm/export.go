@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/hex"
+	"regexp"
 	"strings"
 )
 
@@ -17,6 +18,9 @@ type ExportKey struct {
 	Version   Version  `cbor:"3,keyasint,omitempty"`
 	Form      string   `cbor:"4,keyasint,omitempty"` // of wrapping, in hsm.Form's words
 	Recipient [32]byte `cbor:"5,keyasint,omitzero"`  // SHA-256 of the recipient's SubjectPublicKeyInfo
+	// Cloud and Destination are where the caller says that the recipient's key is. Approvers see them, but only Recipient is enforced.
+	Cloud       Cloud  `cbor:"6,keyasint,omitempty" level:"3"`
+	Destination string `cbor:"7,keyasint,omitempty" level:"3"` // the cloud's identifier of a key or an import job
 }
 
 func (c ExportKey) key() KeyName { return c.Name }
@@ -72,13 +76,20 @@ func (c ExportKey) replay(r *restore) Taken {
 
 func (c ExportKey) record(x *execution, k Key, v KeyVersion, at Time) {
 	v.Dates = v.Dates.with(func(d *Dates) { d.ExportedAt = at })
+	if x.state.FeatureLevel() >= copiesLevel {
+		k.noteCopy(Copy{Version: v.Version, Cloud: c.Cloud, Destination: c.Destination, Recipient: c.Recipient, At: at})
+	}
 	k.putVersion(x, v)
 	x.result.KeyID, x.result.Version = k.ID, v.Version
-	x.emit(Event{
-		Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
-		Detail: "form=" + c.Form + " recipient=sha256:" + hex.EncodeToString(c.Recipient[:]),
-	})
+	detail := "form=" + c.Form + " recipient=sha256:" + hex.EncodeToString(c.Recipient[:])
+	if c.Cloud != "" {
+		detail += " cloud=" + string(c.Cloud) + " destination=" + c.Destination
+	}
+	x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version, Detail: detail})
 }
+
+// destinationWord cannot pass for other fields of an event, or for other words of a request for approval.
+var destinationWord = regexp.MustCompile(`^[A-Za-z0-9_.:/-]+$`)
 
 // validExport: the log shows the form beside other fields, so it is a word; a recipient is somebody.
 func validExport(c ExportKey) error {
@@ -91,5 +102,13 @@ func validExport(c ExportKey) error {
 	if c.Recipient == ([32]byte{}) {
 		return invalid("an export must identify its recipient by the SHA-256 of a SubjectPublicKeyInfo")
 	}
-	return nil
+	switch {
+	case c.Cloud == "" && c.Destination == "":
+		return nil
+	case c.Cloud.Title() == "":
+		return invalid("the cloud %q is not one of aws, azure and google", clip(string(c.Cloud)))
+	case !destinationWord.MatchString(c.Destination):
+		return invalid("the destination %q must be the cloud's identifier, of letters, digits and -_.:/", clip(c.Destination))
+	}
+	return validText("the destination", c.Destination, maxCloudID)
 }

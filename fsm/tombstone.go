@@ -82,7 +82,7 @@ func (k *Key) Destroyed() bool {
 func (k *Key) remains() Key {
 	r := Key{
 		ID: k.ID, Name: k.Name, Algorithm: k.Algorithm, Class: k.Class, CreatedAt: k.CreatedAt, Primary: k.Primary, Revision: k.Revision, PublicOnly: k.PublicOnly,
-		Versions: make([]KeyVersion, len(k.Versions)),
+		Versions: make([]KeyVersion, len(k.Versions)), Copies: k.Copies,
 	}
 	if i := slices.IndexFunc(k.Labels, func(l Label) bool { return l.Name == UsersLabel }); i >= 0 {
 		r.Labels = k.Labels[i : i+1]

@@ -17,6 +17,9 @@ type Export struct {
 	Name      fsm.KeyName
 	Version   fsm.Version // 0: the primary one
 	Recipient hsm.Recipient
+	// Cloud and Destination are both empty, or say where the recipient's key is.
+	Cloud       fsm.Cloud
+	Destination string
 }
 
 // Exported is a version's material, wrapped to the recipient.
@@ -35,7 +38,15 @@ type exportQuery struct {
 	Name      fsm.KeyName      `cbor:"name"`
 	Version   fsm.Version      `cbor:"version"`
 	Recipient []byte           `cbor:"recipient"` // DER SubjectPublicKeyInfo
+
+	// These are empty below cloudLevel, because an older node would ignore them.
+	Form        hsm.Form  `cbor:"form,omitempty"` // empty: implied by the recipient's key
+	Cloud       fsm.Cloud `cbor:"cloud,omitempty"`
+	Destination string    `cbor:"destination,omitempty"`
 }
+
+// cloudLevel is the feature level at which every node knows the clouds' forms.
+const cloudLevel = 3
 
 // Export hands a version's material out, wrapped to the recipient's key: by this node's token, or, if that cannot, by that of the first other node that can. It
 // is in the lifecycle log before it is released; the same request id stands for the same export. The caller is an administrator.
@@ -48,6 +59,13 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 		return Exported{}, err
 	}
 	q := exportQuery{Caller: c, RequestID: id, Name: e.Name, Version: e.Version, Recipient: e.Recipient.PublicKey()}
+	if form := e.Recipient.Form(); form != "" && !form.Implied() || e.Cloud != "" || e.Destination != "" {
+		q.Form, q.Cloud, q.Destination = form, e.Cloud, e.Destination
+		err := ks.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(cloudLevel, "an export for a cloud") })
+		if err != nil {
+			return Exported{}, err
+		}
+	}
 	out, err := ks.exportHere(ctx, q)
 	if err == nil || !errors.Is(err, hsm.ErrUnsupported) {
 		return out, err
@@ -63,7 +81,7 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 
 // exportHere is the side of the node whose token wraps. The guard authorises by this node's state.
 func (ks *Keys) exportHere(ctx context.Context, q exportQuery) (Exported, error) {
-	to, err := hsm.ParseRecipient(q.Recipient, "")
+	to, err := hsm.ParseRecipient(q.Recipient, q.Form)
 	if err != nil {
 		return Exported{}, err
 	}
@@ -82,8 +100,13 @@ func (ks *Keys) exportHere(ctx context.Context, q exportQuery) (Exported, error)
 
 // recordExport returns when the log has the export, applied here.
 func (ks *Keys) recordExport(ctx context.Context, q exportQuery, to hsm.Recipient, sel guard.Selected) error {
-	r, err := ks.plane.Write(ctx, q.Caller, q.RequestID, []any{q.Name, q.Version, to.Form(), to.Fingerprint()}, fsm.ExportKey{
+	asked := []any{q.Name, q.Version, to.Form(), to.Fingerprint()} // any: the parts of a request's hash
+	if q.Cloud != "" || q.Destination != "" {                      // other requests keep their hash, so a retry works across an upgrade
+		asked = append(asked, q.Cloud, q.Destination)
+	}
+	r, err := ks.plane.Write(ctx, q.Caller, q.RequestID, asked, fsm.ExportKey{
 		Name: sel.Key.Name, ID: sel.Key.ID, Version: sel.Version.Version, Form: string(to.Form()), Recipient: to.Fingerprint(),
+		Cloud: q.Cloud, Destination: q.Destination,
 	})
 	if err != nil {
 		return err

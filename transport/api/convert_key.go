@@ -93,6 +93,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		Wallet:       string(k.Wallet),
 		TangNetworks: tangToPB(k.Tang),
 		Kind:         k.KindName(),
+		Copies:       each(k.Copies, copyToPB),
 	}
 }
 

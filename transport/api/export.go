@@ -20,6 +20,7 @@ func (s keysServer) ExportKey(ctx context.Context, r *vaultpb.ExportKeyRequest) 
 		}
 		out, err := s.vault.Keys.Export(ctx, c, fsm.RequestID(r.GetRequestId()), vault.Export{
 			Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Recipient: to,
+			Cloud: fsm.Cloud(r.GetCloud()), Destination: r.GetDestination(),
 		})
 		if err != nil {
 			return nil, err
@@ -28,19 +29,24 @@ func (s keysServer) ExportKey(ctx context.Context, r *vaultpb.ExportKeyRequest) 
 		return &vaultpb.ExportKeyReply{
 			Key: r.GetName(), Version: uint32(out.Version), Algorithm: string(out.Algorithm), Form: string(to.Form()),
 			RecipientSha256: hex.EncodeToString(fingerprint[:]), Wrapped: out.Wrapped, Node: string(out.Node), Index: out.Index,
+			Cloud: r.GetCloud(), Destination: r.GetDestination(),
 		}, nil
 	})
 }
 
 func recipientFromPB(r *vaultpb.ExportKeyRequest) (hsm.Recipient, error) {
-	var form hsm.Form
-	if r.GetForm() != "" {
-		var err error
-		if form, err = hsm.ParseForm(r.GetForm()); err != nil {
-			return hsm.Recipient{}, err
-		}
+	form, err := hsm.ParseExportForm(r.GetForm())
+	if err != nil {
+		return hsm.Recipient{}, err
 	}
 	return hsm.ParseRecipient(r.GetRecipient(), form)
+}
+
+func copyToPB(c fsm.Copy) *vaultpb.KeyCopy {
+	return &vaultpb.KeyCopy{
+		Version: uint32(c.Version), Cloud: string(c.Cloud), Destination: c.Destination, RecipientSha256: hex.EncodeToString(c.Recipient[:]),
+		ExportedAt: stamp(c.At),
+	}
 }
 
 // addExport says what the key's next versions will be.

@@ -162,6 +162,7 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 		return err
 	}
 	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), stops, revoking}, func(s string) bool { return s == "" })
+	view.Warnings = append(view.Warnings, advice.Copies(view.Key, req.GetVersion(), req.GetAction())...)
 	if view.action == rotate {
 		view.Halted, view.Warnings = v.halted(), afterRotation(view.Key)
 	}

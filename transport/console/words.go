@@ -32,6 +32,7 @@ var words = template.FuncMap{
 	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
 	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
+	"place": advice.Place,
 
 	"plain": plain.Text, "action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
 	"approvedBy": approval.ApprovedBy, "pieces": approval.Pieces, "checksummed": approval.Checksummed,

@@ -64,6 +64,7 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 	if warning := advice.Unrecognised(key, 0); warning != "" {
 		reply.Warnings = append(reply.Warnings, warning)
 	}
+	reply.Warnings = append(reply.Warnings, advice.Copies(key, 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)...)
 	gaps := rest.Gaps
 	holders, err := a.Holders(ctx, key)
 	if reply.Can = holders.GetItems(); err != nil {

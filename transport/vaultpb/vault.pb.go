@@ -679,12 +679,16 @@ func (x *ImportKeyRequest) GetForm() string {
 }
 
 type ExportKeyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // UUIDv7, chosen by the client; a retry with the same id is the same export
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`    // 0: the primary one
-	Recipient     []byte                 `protobuf:"bytes,4,opt,name=recipient,proto3" json:"recipient,omitempty"` // DER SubjectPublicKeyInfo: RSA with at least 3072 bits, or P-256
-	Form          string                 `protobuf:"bytes,5,opt,name=form,proto3" json:"form,omitempty"`           // a value of ImportKeyReply.form, or the short names rsa-aes or ecdh; empty: chosen by the recipient's key type
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // UUIDv7, chosen by the client; a retry with the same id is the same export
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Version   uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`    // 0: the primary one
+	Recipient []byte                 `protobuf:"bytes,4,opt,name=recipient,proto3" json:"recipient,omitempty"` // DER SubjectPublicKeyInfo: RSA with at least 3072 bits, or P-256
+	// rsa-aes, ecdh, rsa-aes-sha1, rsa-oaep (AES and HMAC keys only), or a value of ExportKeyReply.form; empty: rsa-aes or ecdh, by the
+	// recipient's key type
+	Form          string `protobuf:"bytes,5,opt,name=form,proto3" json:"form,omitempty"`
+	Cloud         string `protobuf:"bytes,6,opt,name=cloud,proto3" json:"cloud,omitempty"`             // aws, azure or google, if the recipient is that cloud's key manager; it does not choose the form
+	Destination   string `protobuf:"bytes,7,opt,name=destination,proto3" json:"destination,omitempty"` // with cloud: its identifier of the key or import job; recorded and covered by approvals, but not verified
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,6 +758,20 @@ func (x *ExportKeyRequest) GetForm() string {
 	return ""
 }
 
+func (x *ExportKeyRequest) GetCloud() string {
+	if x != nil {
+		return x.Cloud
+	}
+	return ""
+}
+
+func (x *ExportKeyRequest) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
 type ExportKeyReply struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Key             string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -764,6 +782,8 @@ type ExportKeyReply struct {
 	Wrapped         []byte                 `protobuf:"bytes,6,opt,name=wrapped,proto3" json:"wrapped,omitempty"`                                        // the raw secret or PKCS#8 DER, wrapped in that form
 	Node            string                 `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`                                              // the node whose HSM wrapped the material
 	Index           uint64                 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`                                           // log index of a state that includes the export
+	Cloud           string                 `protobuf:"bytes,9,opt,name=cloud,proto3" json:"cloud,omitempty"`                                            // as recorded; a node of release 0.3 or earlier ignores it and the destination
+	Destination     string                 `protobuf:"bytes,10,opt,name=destination,proto3" json:"destination,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -854,6 +874,97 @@ func (x *ExportKeyReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *ExportKeyReply) GetCloud() string {
+	if x != nil {
+		return x.Cloud
+	}
+	return ""
+}
+
+func (x *ExportKeyReply) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+// KeyCopy is the latest export of a version to one place. The cluster has no control over the copy.
+type KeyCopy struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Version         uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Cloud           string                 `protobuf:"bytes,2,opt,name=cloud,proto3" json:"cloud,omitempty"`                                            // aws, azure or google; empty: only the recipient's public key is known
+	Destination     string                 `protobuf:"bytes,3,opt,name=destination,proto3" json:"destination,omitempty"`                                // as the exporter stated it
+	RecipientSha256 string                 `protobuf:"bytes,4,opt,name=recipient_sha256,json=recipientSha256,proto3" json:"recipient_sha256,omitempty"` // hex SHA-256 of the recipient's SubjectPublicKeyInfo
+	ExportedAt      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=exported_at,json=exportedAt,proto3" json:"exported_at,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *KeyCopy) Reset() {
+	*x = KeyCopy{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyCopy) ProtoMessage() {}
+
+func (x *KeyCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyCopy.ProtoReflect.Descriptor instead.
+func (*KeyCopy) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *KeyCopy) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *KeyCopy) GetCloud() string {
+	if x != nil {
+		return x.Cloud
+	}
+	return ""
+}
+
+func (x *KeyCopy) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *KeyCopy) GetRecipientSha256() string {
+	if x != nil {
+		return x.RecipientSha256
+	}
+	return ""
+}
+
+func (x *KeyCopy) GetExportedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExportedAt
+	}
+	return nil
+}
+
 type GetKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -864,7 +975,7 @@ type GetKeyRequest struct {
 
 func (x *GetKeyRequest) Reset() {
 	*x = GetKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[7]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +987,7 @@ func (x *GetKeyRequest) String() string {
 func (*GetKeyRequest) ProtoMessage() {}
 
 func (x *GetKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[7]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +1000,7 @@ func (x *GetKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{7}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetKeyRequest) GetName() string {
@@ -932,7 +1043,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[8]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1055,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[8]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1068,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{8}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListKeysRequest) GetPageSize() int32 {
@@ -1057,7 +1168,7 @@ type ListKeysReply struct {
 
 func (x *ListKeysReply) Reset() {
 	*x = ListKeysReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[9]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1180,7 @@ func (x *ListKeysReply) String() string {
 func (*ListKeysReply) ProtoMessage() {}
 
 func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[9]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1193,7 @@ func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysReply.ProtoReflect.Descriptor instead.
 func (*ListKeysReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{9}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListKeysReply) GetItems() []*Key {
@@ -1124,7 +1235,7 @@ type KeyHistoryRequest struct {
 
 func (x *KeyHistoryRequest) Reset() {
 	*x = KeyHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[10]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1247,7 @@ func (x *KeyHistoryRequest) String() string {
 func (*KeyHistoryRequest) ProtoMessage() {}
 
 func (x *KeyHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[10]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1260,7 @@ func (x *KeyHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyHistoryRequest.ProtoReflect.Descriptor instead.
 func (*KeyHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{10}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeyHistoryRequest) GetName() string {
@@ -1186,7 +1297,7 @@ type RotateKeyRequest struct {
 
 func (x *RotateKeyRequest) Reset() {
 	*x = RotateKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[11]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1309,7 @@ func (x *RotateKeyRequest) String() string {
 func (*RotateKeyRequest) ProtoMessage() {}
 
 func (x *RotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[11]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1322,7 @@ func (x *RotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*RotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{11}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RotateKeyRequest) GetRequestId() string {
@@ -1264,7 +1375,7 @@ type ObjectContent struct {
 
 func (x *ObjectContent) Reset() {
 	*x = ObjectContent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1387,7 @@ func (x *ObjectContent) String() string {
 func (*ObjectContent) ProtoMessage() {}
 
 func (x *ObjectContent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[12]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1400,7 @@ func (x *ObjectContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectContent.ProtoReflect.Descriptor instead.
 func (*ObjectContent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{12}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ObjectContent) GetType() uint32 {
@@ -1348,7 +1459,7 @@ type ObjectAttribute struct {
 
 func (x *ObjectAttribute) Reset() {
 	*x = ObjectAttribute{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1471,7 @@ func (x *ObjectAttribute) String() string {
 func (*ObjectAttribute) ProtoMessage() {}
 
 func (x *ObjectAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[13]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1484,7 @@ func (x *ObjectAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectAttribute.ProtoReflect.Descriptor instead.
 func (*ObjectAttribute) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{13}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ObjectAttribute) GetName() string {
@@ -1437,7 +1548,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1560,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[14]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1573,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{14}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Object) GetContent() *ObjectContent {
@@ -1601,7 +1712,7 @@ type CreateObjectRequest struct {
 
 func (x *CreateObjectRequest) Reset() {
 	*x = CreateObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1724,7 @@ func (x *CreateObjectRequest) String() string {
 func (*CreateObjectRequest) ProtoMessage() {}
 
 func (x *CreateObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[15]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1737,7 @@ func (x *CreateObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateObjectRequest.ProtoReflect.Descriptor instead.
 func (*CreateObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{15}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateObjectRequest) GetRequestId() string {
@@ -1701,7 +1812,7 @@ type ObjectRequest struct {
 
 func (x *ObjectRequest) Reset() {
 	*x = ObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1824,7 @@ func (x *ObjectRequest) String() string {
 func (*ObjectRequest) ProtoMessage() {}
 
 func (x *ObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[16]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1837,7 @@ func (x *ObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectRequest.ProtoReflect.Descriptor instead.
 func (*ObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{16}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ObjectRequest) GetKey() string {
@@ -1746,7 +1857,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1869,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[17]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1882,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{17}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ObjectReply) GetKey() *Key {
@@ -1800,7 +1911,7 @@ type FetchObjectReply struct {
 
 func (x *FetchObjectReply) Reset() {
 	*x = FetchObjectReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +1923,7 @@ func (x *FetchObjectReply) String() string {
 func (*FetchObjectReply) ProtoMessage() {}
 
 func (x *FetchObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[18]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +1936,7 @@ func (x *FetchObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchObjectReply.ProtoReflect.Descriptor instead.
 func (*FetchObjectReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{18}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FetchObjectReply) GetId() string {
@@ -1870,7 +1981,7 @@ type ObjectCipherRequest struct {
 
 func (x *ObjectCipherRequest) Reset() {
 	*x = ObjectCipherRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1993,7 @@ func (x *ObjectCipherRequest) String() string {
 func (*ObjectCipherRequest) ProtoMessage() {}
 
 func (x *ObjectCipherRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[19]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2006,7 @@ func (x *ObjectCipherRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectCipherRequest.ProtoReflect.Descriptor instead.
 func (*ObjectCipherRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{19}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObjectCipherRequest) GetKey() string {
@@ -1952,7 +2063,7 @@ type ObjectCipherReply struct {
 
 func (x *ObjectCipherReply) Reset() {
 	*x = ObjectCipherReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2075,7 @@ func (x *ObjectCipherReply) String() string {
 func (*ObjectCipherReply) ProtoMessage() {}
 
 func (x *ObjectCipherReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[20]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2088,7 @@ func (x *ObjectCipherReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectCipherReply.ProtoReflect.Descriptor instead.
 func (*ObjectCipherReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{20}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObjectCipherReply) GetId() string {
@@ -2028,7 +2139,7 @@ type LocateObjectsRequest struct {
 
 func (x *LocateObjectsRequest) Reset() {
 	*x = LocateObjectsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2151,7 @@ func (x *LocateObjectsRequest) String() string {
 func (*LocateObjectsRequest) ProtoMessage() {}
 
 func (x *LocateObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[21]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2164,7 @@ func (x *LocateObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateObjectsRequest.ProtoReflect.Descriptor instead.
 func (*LocateObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{21}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LocateObjectsRequest) GetId() string {
@@ -2144,7 +2255,7 @@ type LocateObjectsReply struct {
 
 func (x *LocateObjectsReply) Reset() {
 	*x = LocateObjectsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2267,7 @@ func (x *LocateObjectsReply) String() string {
 func (*LocateObjectsReply) ProtoMessage() {}
 
 func (x *LocateObjectsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[22]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2280,7 @@ func (x *LocateObjectsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateObjectsReply.ProtoReflect.Descriptor instead.
 func (*LocateObjectsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{22}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LocateObjectsReply) GetIds() []string {
@@ -2208,7 +2319,7 @@ type UpdateObjectRequest struct {
 
 func (x *UpdateObjectRequest) Reset() {
 	*x = UpdateObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2331,7 @@ func (x *UpdateObjectRequest) String() string {
 func (*UpdateObjectRequest) ProtoMessage() {}
 
 func (x *UpdateObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[23]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2344,7 @@ func (x *UpdateObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateObjectRequest.ProtoReflect.Descriptor instead.
 func (*UpdateObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{23}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdateObjectRequest) GetRequestId() string {
@@ -2297,7 +2408,7 @@ type ChangeObjectRequest struct {
 
 func (x *ChangeObjectRequest) Reset() {
 	*x = ChangeObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2420,7 @@ func (x *ChangeObjectRequest) String() string {
 func (*ChangeObjectRequest) ProtoMessage() {}
 
 func (x *ChangeObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[24]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2433,7 @@ func (x *ChangeObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeObjectRequest.ProtoReflect.Descriptor instead.
 func (*ChangeObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{24}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeObjectRequest) GetRequestId() string {
@@ -2365,7 +2476,7 @@ type RenameObjectRequest struct {
 
 func (x *RenameObjectRequest) Reset() {
 	*x = RenameObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2488,7 @@ func (x *RenameObjectRequest) String() string {
 func (*RenameObjectRequest) ProtoMessage() {}
 
 func (x *RenameObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[25]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2501,7 @@ func (x *RenameObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameObjectRequest.ProtoReflect.Descriptor instead.
 func (*RenameObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{25}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RenameObjectRequest) GetRequestId() string {
@@ -2438,7 +2549,7 @@ type ImportObjectRequest struct {
 
 func (x *ImportObjectRequest) Reset() {
 	*x = ImportObjectRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2561,7 @@ func (x *ImportObjectRequest) String() string {
 func (*ImportObjectRequest) ProtoMessage() {}
 
 func (x *ImportObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[26]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2574,7 @@ func (x *ImportObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportObjectRequest.ProtoReflect.Descriptor instead.
 func (*ImportObjectRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{26}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImportObjectRequest) GetRequestId() string {
@@ -2538,7 +2649,7 @@ type GetObjectFolderRequest struct {
 
 func (x *GetObjectFolderRequest) Reset() {
 	*x = GetObjectFolderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2661,7 @@ func (x *GetObjectFolderRequest) String() string {
 func (*GetObjectFolderRequest) ProtoMessage() {}
 
 func (x *GetObjectFolderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[27]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2674,7 @@ func (x *GetObjectFolderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectFolderRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectFolderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{27}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetObjectFolderRequest) GetFolder() string {
@@ -2584,7 +2695,7 @@ type SetObjectFolderRequest struct {
 
 func (x *SetObjectFolderRequest) Reset() {
 	*x = SetObjectFolderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2707,7 @@ func (x *SetObjectFolderRequest) String() string {
 func (*SetObjectFolderRequest) ProtoMessage() {}
 
 func (x *SetObjectFolderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[28]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2720,7 @@ func (x *SetObjectFolderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetObjectFolderRequest.ProtoReflect.Descriptor instead.
 func (*SetObjectFolderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{28}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetObjectFolderRequest) GetRequestId() string {
@@ -2645,7 +2756,7 @@ type ObjectFolderReply struct {
 
 func (x *ObjectFolderReply) Reset() {
 	*x = ObjectFolderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2768,7 @@ func (x *ObjectFolderReply) String() string {
 func (*ObjectFolderReply) ProtoMessage() {}
 
 func (x *ObjectFolderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[29]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2781,7 @@ func (x *ObjectFolderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFolderReply.ProtoReflect.Descriptor instead.
 func (*ObjectFolderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{29}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ObjectFolderReply) GetFolder() string {
@@ -2720,7 +2831,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2843,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[30]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2856,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{30}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Mount) GetFolder() string {
@@ -2821,7 +2932,7 @@ type GetMountRequest struct {
 
 func (x *GetMountRequest) Reset() {
 	*x = GetMountRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +2944,7 @@ func (x *GetMountRequest) String() string {
 func (*GetMountRequest) ProtoMessage() {}
 
 func (x *GetMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[31]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +2957,7 @@ func (x *GetMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMountRequest.ProtoReflect.Descriptor instead.
 func (*GetMountRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{31}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetMountRequest) GetFolder() string {
@@ -2873,7 +2984,7 @@ type GetMountReply struct {
 
 func (x *GetMountReply) Reset() {
 	*x = GetMountReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +2996,7 @@ func (x *GetMountReply) String() string {
 func (*GetMountReply) ProtoMessage() {}
 
 func (x *GetMountReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[32]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +3009,7 @@ func (x *GetMountReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMountReply.ProtoReflect.Descriptor instead.
 func (*GetMountReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{32}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetMountReply) GetMount() *Mount {
@@ -2925,7 +3036,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3048,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[33]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3061,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{33}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListMountsRequest) GetPrefix() string {
@@ -2978,7 +3089,7 @@ type ListMountsReply struct {
 
 func (x *ListMountsReply) Reset() {
 	*x = ListMountsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3101,7 @@ func (x *ListMountsReply) String() string {
 func (*ListMountsReply) ProtoMessage() {}
 
 func (x *ListMountsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[34]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3114,7 @@ func (x *ListMountsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsReply.ProtoReflect.Descriptor instead.
 func (*ListMountsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{34}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListMountsReply) GetItems() []*Mount {
@@ -3037,7 +3148,7 @@ type SetMountRequest struct {
 
 func (x *SetMountRequest) Reset() {
 	*x = SetMountRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3160,7 @@ func (x *SetMountRequest) String() string {
 func (*SetMountRequest) ProtoMessage() {}
 
 func (x *SetMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[35]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3173,7 @@ func (x *SetMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMountRequest.ProtoReflect.Descriptor instead.
 func (*SetMountRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{35}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetMountRequest) GetRequestId() string {
@@ -3107,7 +3218,7 @@ type UpdateKeyRequest struct {
 
 func (x *UpdateKeyRequest) Reset() {
 	*x = UpdateKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3230,7 @@ func (x *UpdateKeyRequest) String() string {
 func (*UpdateKeyRequest) ProtoMessage() {}
 
 func (x *UpdateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[36]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3243,7 @@ func (x *UpdateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateKeyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{36}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdateKeyRequest) GetRequestId() string {
@@ -3280,7 +3391,7 @@ type SetKeyClassRequest struct {
 
 func (x *SetKeyClassRequest) Reset() {
 	*x = SetKeyClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3403,7 @@ func (x *SetKeyClassRequest) String() string {
 func (*SetKeyClassRequest) ProtoMessage() {}
 
 func (x *SetKeyClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[37]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3416,7 @@ func (x *SetKeyClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKeyClassRequest.ProtoReflect.Descriptor instead.
 func (*SetKeyClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{37}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetKeyClassRequest) GetRequestId() string {
@@ -3347,7 +3458,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3470,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[38]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3483,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{38}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Link) GetKind() string {
@@ -3407,7 +3518,7 @@ type ChangeKeyRequest struct {
 
 func (x *ChangeKeyRequest) Reset() {
 	*x = ChangeKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3530,7 @@ func (x *ChangeKeyRequest) String() string {
 func (*ChangeKeyRequest) ProtoMessage() {}
 
 func (x *ChangeKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[39]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3543,7 @@ func (x *ChangeKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeKeyRequest.ProtoReflect.Descriptor instead.
 func (*ChangeKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{39}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeKeyRequest) GetRequestId() string {
@@ -3503,7 +3614,7 @@ type CheckKeyChangeReply struct {
 
 func (x *CheckKeyChangeReply) Reset() {
 	*x = CheckKeyChangeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3626,7 @@ func (x *CheckKeyChangeReply) String() string {
 func (*CheckKeyChangeReply) ProtoMessage() {}
 
 func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[40]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3639,7 @@ func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckKeyChangeReply.ProtoReflect.Descriptor instead.
 func (*CheckKeyChangeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{40}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckKeyChangeReply) GetRefused() string {
@@ -3570,7 +3681,7 @@ type ResolveKeyRequest struct {
 
 func (x *ResolveKeyRequest) Reset() {
 	*x = ResolveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3693,7 @@ func (x *ResolveKeyRequest) String() string {
 func (*ResolveKeyRequest) ProtoMessage() {}
 
 func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3706,7 @@ func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ResolveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ResolveKeyRequest) GetName() string {
@@ -3638,7 +3749,7 @@ type ResolveKeyReply struct {
 
 func (x *ResolveKeyReply) Reset() {
 	*x = ResolveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3761,7 @@ func (x *ResolveKeyReply) String() string {
 func (*ResolveKeyReply) ProtoMessage() {}
 
 func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3774,7 @@ func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyReply.ProtoReflect.Descriptor instead.
 func (*ResolveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ResolveKeyReply) GetId() string {
@@ -3758,7 +3869,7 @@ type KeyReply struct {
 
 func (x *KeyReply) Reset() {
 	*x = KeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3881,7 @@ func (x *KeyReply) String() string {
 func (*KeyReply) ProtoMessage() {}
 
 func (x *KeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +3894,7 @@ func (x *KeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyReply.ProtoReflect.Descriptor instead.
 func (*KeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeyReply) GetKey() *Key {
@@ -3833,7 +3944,7 @@ type StillAdmitted struct {
 
 func (x *StillAdmitted) Reset() {
 	*x = StillAdmitted{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3845,7 +3956,7 @@ func (x *StillAdmitted) String() string {
 func (*StillAdmitted) ProtoMessage() {}
 
 func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3858,7 +3969,7 @@ func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StillAdmitted.ProtoReflect.Descriptor instead.
 func (*StillAdmitted) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StillAdmitted) GetUser() string {
@@ -3917,15 +4028,16 @@ type Key struct {
 	TangNetworks   []string               `protobuf:"bytes,90,rep,name=tang_networks,json=tangNetworks,proto3" json:"tang_networks,omitempty"`         // see CreateKeyRequest
 	// What the key is, which decides what it can be used for: ordinary, public, derived, convergent, x509-ca, ssh-ca, jwt-issuer, wallet,
 	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed, or the node runs release 0.3 or earlier.
-	Kind          string `protobuf:"bytes,91,opt,name=kind,proto3" json:"kind,omitempty"`
-	Decoy         bool   `protobuf:"varint,95,opt,name=decoy,proto3" json:"decoy,omitempty"` // touching the key raises an alert; set only by GetKey, ListKeys and UpdateKey, for callers with key.alerts
+	Kind          string     `protobuf:"bytes,91,opt,name=kind,proto3" json:"kind,omitempty"`
+	Decoy         bool       `protobuf:"varint,95,opt,name=decoy,proto3" json:"decoy,omitempty"`   // touching the key raises an alert; set only by GetKey, ListKeys and UpdateKey, for callers with key.alerts
+	Copies        []*KeyCopy `protobuf:"bytes,120,rep,name=copies,proto3" json:"copies,omitempty"` // the latest 256; the lifecycle log has all exports, also those from before this field existed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3937,7 +4049,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3950,7 +4062,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Key) GetId() string {
@@ -4184,6 +4296,13 @@ func (x *Key) GetDecoy() bool {
 	return false
 }
 
+func (x *Key) GetCopies() []*KeyCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 type KeyVersion struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Version           uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -4225,7 +4344,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4356,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4369,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *KeyVersion) GetVersion() uint32 {
@@ -4455,7 +4574,7 @@ type UseLimit struct {
 
 func (x *UseLimit) Reset() {
 	*x = UseLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +4586,7 @@ func (x *UseLimit) String() string {
 func (*UseLimit) ProtoMessage() {}
 
 func (x *UseLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +4599,7 @@ func (x *UseLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseLimit.ProtoReflect.Descriptor instead.
 func (*UseLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UseLimit) GetOperations() uint64 {
@@ -4528,7 +4647,7 @@ type KeyBudget struct {
 
 func (x *KeyBudget) Reset() {
 	*x = KeyBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4659,7 @@ func (x *KeyBudget) String() string {
 func (*KeyBudget) ProtoMessage() {}
 
 func (x *KeyBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4672,7 @@ func (x *KeyBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyBudget.ProtoReflect.Descriptor instead.
 func (*KeyBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *KeyBudget) GetLimit() *UseLimit {
@@ -4630,7 +4749,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4642,7 +4761,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4655,7 +4774,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Reserve) GetNode() string {
@@ -4691,7 +4810,7 @@ type SetBudgetRequest struct {
 
 func (x *SetBudgetRequest) Reset() {
 	*x = SetBudgetRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4822,7 @@ func (x *SetBudgetRequest) String() string {
 func (*SetBudgetRequest) ProtoMessage() {}
 
 func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4835,7 @@ func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBudgetRequest.ProtoReflect.Descriptor instead.
 func (*SetBudgetRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetBudgetRequest) GetRequestId() string {
@@ -4763,7 +4882,7 @@ type ReleaseKeysRequest struct {
 
 func (x *ReleaseKeysRequest) Reset() {
 	*x = ReleaseKeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4894,7 @@ func (x *ReleaseKeysRequest) String() string {
 func (*ReleaseKeysRequest) ProtoMessage() {}
 
 func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4907,7 @@ func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReleaseKeysRequest) GetRequestId() string {
@@ -4850,7 +4969,7 @@ type OrderReply struct {
 
 func (x *OrderReply) Reset() {
 	*x = OrderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +4981,7 @@ func (x *OrderReply) String() string {
 func (*OrderReply) ProtoMessage() {}
 
 func (x *OrderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +4994,7 @@ func (x *OrderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderReply.ProtoReflect.Descriptor instead.
 func (*OrderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OrderReply) GetIndex() uint64 {
@@ -4898,7 +5017,7 @@ type Destruction struct {
 
 func (x *Destruction) Reset() {
 	*x = Destruction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5029,7 @@ func (x *Destruction) String() string {
 func (*Destruction) ProtoMessage() {}
 
 func (x *Destruction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5042,7 @@ func (x *Destruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destruction.ProtoReflect.Descriptor instead.
 func (*Destruction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Destruction) GetBegunAt() *timestamppb.Timestamp {
@@ -4972,7 +5091,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5103,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5116,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Receipt) GetNode() string {
@@ -5077,7 +5196,7 @@ type Class struct {
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5089,7 +5208,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5102,7 +5221,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Class) GetName() string {
@@ -5292,7 +5411,7 @@ type Budget struct {
 
 func (x *Budget) Reset() {
 	*x = Budget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5304,7 +5423,7 @@ func (x *Budget) String() string {
 func (*Budget) ProtoMessage() {}
 
 func (x *Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5317,7 +5436,7 @@ func (x *Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Budget.ProtoReflect.Descriptor instead.
 func (*Budget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Budget) GetOperations() uint64 {
@@ -5354,7 +5473,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5366,7 +5485,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5379,7 +5498,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Approval) GetOperation() string {
@@ -5420,7 +5539,7 @@ type CreateClassRequest struct {
 
 func (x *CreateClassRequest) Reset() {
 	*x = CreateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5551,7 @@ func (x *CreateClassRequest) String() string {
 func (*CreateClassRequest) ProtoMessage() {}
 
 func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5564,7 @@ func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateClassRequest.ProtoReflect.Descriptor instead.
 func (*CreateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CreateClassRequest) GetRequestId() string {
@@ -5471,7 +5590,7 @@ type GetClassRequest struct {
 
 func (x *GetClassRequest) Reset() {
 	*x = GetClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5602,7 @@ func (x *GetClassRequest) String() string {
 func (*GetClassRequest) ProtoMessage() {}
 
 func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5615,7 @@ func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClassRequest.ProtoReflect.Descriptor instead.
 func (*GetClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetClassRequest) GetName() string {
@@ -5516,7 +5635,7 @@ type ClassReply struct {
 
 func (x *ClassReply) Reset() {
 	*x = ClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5528,7 +5647,7 @@ func (x *ClassReply) String() string {
 func (*ClassReply) ProtoMessage() {}
 
 func (x *ClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5541,7 +5660,7 @@ func (x *ClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassReply.ProtoReflect.Descriptor instead.
 func (*ClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ClassReply) GetClass() *Class {
@@ -5566,7 +5685,7 @@ type ListClassesRequest struct {
 
 func (x *ListClassesRequest) Reset() {
 	*x = ListClassesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5578,7 +5697,7 @@ func (x *ListClassesRequest) String() string {
 func (*ListClassesRequest) ProtoMessage() {}
 
 func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5591,7 +5710,7 @@ func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesRequest.ProtoReflect.Descriptor instead.
 func (*ListClassesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
 }
 
 type ListClassesReply struct {
@@ -5604,7 +5723,7 @@ type ListClassesReply struct {
 
 func (x *ListClassesReply) Reset() {
 	*x = ListClassesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5616,7 +5735,7 @@ func (x *ListClassesReply) String() string {
 func (*ListClassesReply) ProtoMessage() {}
 
 func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5629,7 +5748,7 @@ func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesReply.ProtoReflect.Descriptor instead.
 func (*ListClassesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListClassesReply) GetItems() []*Class {
@@ -5658,7 +5777,7 @@ type UpdateClassRequest struct {
 
 func (x *UpdateClassRequest) Reset() {
 	*x = UpdateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5789,7 @@ func (x *UpdateClassRequest) String() string {
 func (*UpdateClassRequest) ProtoMessage() {}
 
 func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5802,7 @@ func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateClassRequest.ProtoReflect.Descriptor instead.
 func (*UpdateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *UpdateClassRequest) GetRequestId() string {
@@ -5724,7 +5843,7 @@ type DeleteClassRequest struct {
 
 func (x *DeleteClassRequest) Reset() {
 	*x = DeleteClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5736,7 +5855,7 @@ func (x *DeleteClassRequest) String() string {
 func (*DeleteClassRequest) ProtoMessage() {}
 
 func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5749,7 +5868,7 @@ func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteClassRequest.ProtoReflect.Descriptor instead.
 func (*DeleteClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeleteClassRequest) GetRequestId() string {
@@ -5776,7 +5895,7 @@ type CheckClassRequest struct {
 
 func (x *CheckClassRequest) Reset() {
 	*x = CheckClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5788,7 +5907,7 @@ func (x *CheckClassRequest) String() string {
 func (*CheckClassRequest) ProtoMessage() {}
 
 func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5801,7 +5920,7 @@ func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassRequest.ProtoReflect.Descriptor instead.
 func (*CheckClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CheckClassRequest) GetClass() *Class {
@@ -5832,7 +5951,7 @@ type CheckClassReply struct {
 
 func (x *CheckClassReply) Reset() {
 	*x = CheckClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5844,7 +5963,7 @@ func (x *CheckClassReply) String() string {
 func (*CheckClassReply) ProtoMessage() {}
 
 func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5857,7 +5976,7 @@ func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassReply.ProtoReflect.Descriptor instead.
 func (*CheckClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CheckClassReply) GetRaised() []string {
@@ -5915,7 +6034,7 @@ type ClassEffect struct {
 
 func (x *ClassEffect) Reset() {
 	*x = ClassEffect{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5927,7 +6046,7 @@ func (x *ClassEffect) String() string {
 func (*ClassEffect) ProtoMessage() {}
 
 func (x *ClassEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5940,7 +6059,7 @@ func (x *ClassEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassEffect.ProtoReflect.Descriptor instead.
 func (*ClassEffect) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClassEffect) GetKey() string {
@@ -5984,7 +6103,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6115,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6128,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Barrier) GetState() string {
@@ -6052,7 +6171,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6064,7 +6183,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6077,7 +6196,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Grace) GetNode() string {
@@ -6111,7 +6230,7 @@ type GetPublicKeyRequest struct {
 
 func (x *GetPublicKeyRequest) Reset() {
 	*x = GetPublicKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6242,7 @@ func (x *GetPublicKeyRequest) String() string {
 func (*GetPublicKeyRequest) ProtoMessage() {}
 
 func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6255,7 @@ func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublicKeyRequest.ProtoReflect.Descriptor instead.
 func (*GetPublicKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetPublicKeyRequest) GetName() string {
@@ -6167,7 +6286,7 @@ type PublicKeyReply struct {
 
 func (x *PublicKeyReply) Reset() {
 	*x = PublicKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6298,7 @@ func (x *PublicKeyReply) String() string {
 func (*PublicKeyReply) ProtoMessage() {}
 
 func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6311,7 @@ func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyReply.ProtoReflect.Descriptor instead.
 func (*PublicKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PublicKeyReply) GetKey() string {
@@ -6246,7 +6365,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6258,7 +6377,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6271,7 +6390,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BatchRequest) GetItems() []*Item {
@@ -6291,7 +6410,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6303,7 +6422,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6316,7 +6435,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BatchReply) GetItems() []*ItemReply {
@@ -6360,7 +6479,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6372,7 +6491,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6385,7 +6504,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Item) GetId() uint64 {
@@ -6617,7 +6736,7 @@ type ItemReply struct {
 
 func (x *ItemReply) Reset() {
 	*x = ItemReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6748,7 @@ func (x *ItemReply) String() string {
 func (*ItemReply) ProtoMessage() {}
 
 func (x *ItemReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6761,7 @@ func (x *ItemReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReply.ProtoReflect.Descriptor instead.
 func (*ItemReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ItemReply) GetId() uint64 {
@@ -6855,7 +6974,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6867,7 +6986,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6880,7 +6999,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ItemError) GetKind() string {
@@ -6917,7 +7036,7 @@ type SignRequest struct {
 
 func (x *SignRequest) Reset() {
 	*x = SignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6929,7 +7048,7 @@ func (x *SignRequest) String() string {
 func (*SignRequest) ProtoMessage() {}
 
 func (x *SignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6942,7 +7061,7 @@ func (x *SignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRequest.ProtoReflect.Descriptor instead.
 func (*SignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SignRequest) GetName() string {
@@ -6995,7 +7114,7 @@ type SignReply struct {
 
 func (x *SignReply) Reset() {
 	*x = SignReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7007,7 +7126,7 @@ func (x *SignReply) String() string {
 func (*SignReply) ProtoMessage() {}
 
 func (x *SignReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7020,7 +7139,7 @@ func (x *SignReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignReply.ProtoReflect.Descriptor instead.
 func (*SignReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SignReply) GetKey() string {
@@ -7089,7 +7208,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7220,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7233,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *VerifyRequest) GetName() string {
@@ -7180,7 +7299,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7192,7 +7311,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7205,7 +7324,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *VerifyReply) GetValid() bool {
@@ -7261,7 +7380,7 @@ type MacRequest struct {
 
 func (x *MacRequest) Reset() {
 	*x = MacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7273,7 +7392,7 @@ func (x *MacRequest) String() string {
 func (*MacRequest) ProtoMessage() {}
 
 func (x *MacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7286,7 +7405,7 @@ func (x *MacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacRequest.ProtoReflect.Descriptor instead.
 func (*MacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MacRequest) GetName() string {
@@ -7324,7 +7443,7 @@ type MacReply struct {
 
 func (x *MacReply) Reset() {
 	*x = MacReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7336,7 +7455,7 @@ func (x *MacReply) String() string {
 func (*MacReply) ProtoMessage() {}
 
 func (x *MacReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7349,7 +7468,7 @@ func (x *MacReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacReply.ProtoReflect.Descriptor instead.
 func (*MacReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MacReply) GetKey() string {
@@ -7408,7 +7527,7 @@ type VerifyMacRequest struct {
 
 func (x *VerifyMacRequest) Reset() {
 	*x = VerifyMacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7420,7 +7539,7 @@ func (x *VerifyMacRequest) String() string {
 func (*VerifyMacRequest) ProtoMessage() {}
 
 func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7433,7 +7552,7 @@ func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMacRequest.ProtoReflect.Descriptor instead.
 func (*VerifyMacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *VerifyMacRequest) GetName() string {
@@ -7489,7 +7608,7 @@ type Bare struct {
 
 func (x *Bare) Reset() {
 	*x = Bare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7501,7 +7620,7 @@ func (x *Bare) String() string {
 func (*Bare) ProtoMessage() {}
 
 func (x *Bare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7514,7 +7633,7 @@ func (x *Bare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bare.ProtoReflect.Descriptor instead.
 func (*Bare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Bare) GetAssociatedData() []byte {
@@ -7539,7 +7658,7 @@ type EncryptRequest struct {
 
 func (x *EncryptRequest) Reset() {
 	*x = EncryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7551,7 +7670,7 @@ func (x *EncryptRequest) String() string {
 func (*EncryptRequest) ProtoMessage() {}
 
 func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7564,7 +7683,7 @@ func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptRequest.ProtoReflect.Descriptor instead.
 func (*EncryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *EncryptRequest) GetName() string {
@@ -7617,7 +7736,7 @@ type EncryptReply struct {
 
 func (x *EncryptReply) Reset() {
 	*x = EncryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7629,7 +7748,7 @@ func (x *EncryptReply) String() string {
 func (*EncryptReply) ProtoMessage() {}
 
 func (x *EncryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7642,7 +7761,7 @@ func (x *EncryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptReply.ProtoReflect.Descriptor instead.
 func (*EncryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *EncryptReply) GetKey() string {
@@ -7705,7 +7824,7 @@ type DecryptRequest struct {
 
 func (x *DecryptRequest) Reset() {
 	*x = DecryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +7836,7 @@ func (x *DecryptRequest) String() string {
 func (*DecryptRequest) ProtoMessage() {}
 
 func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +7849,7 @@ func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptRequest.ProtoReflect.Descriptor instead.
 func (*DecryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DecryptRequest) GetName() string {
@@ -7788,7 +7907,7 @@ type DecryptReply struct {
 
 func (x *DecryptReply) Reset() {
 	*x = DecryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7800,7 +7919,7 @@ func (x *DecryptReply) String() string {
 func (*DecryptReply) ProtoMessage() {}
 
 func (x *DecryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7813,7 +7932,7 @@ func (x *DecryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptReply.ProtoReflect.Descriptor instead.
 func (*DecryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DecryptReply) GetKey() string {
@@ -7866,7 +7985,7 @@ type RewrapRequest struct {
 
 func (x *RewrapRequest) Reset() {
 	*x = RewrapRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +7997,7 @@ func (x *RewrapRequest) String() string {
 func (*RewrapRequest) ProtoMessage() {}
 
 func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8010,7 @@ func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapRequest.ProtoReflect.Descriptor instead.
 func (*RewrapRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RewrapRequest) GetName() string {
@@ -7958,7 +8077,7 @@ type RewrapReply struct {
 
 func (x *RewrapReply) Reset() {
 	*x = RewrapReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8089,7 @@ func (x *RewrapReply) String() string {
 func (*RewrapReply) ProtoMessage() {}
 
 func (x *RewrapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8102,7 @@ func (x *RewrapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapReply.ProtoReflect.Descriptor instead.
 func (*RewrapReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RewrapReply) GetKey() string {
@@ -8048,7 +8167,7 @@ type GenerateDataKeyRequest struct {
 
 func (x *GenerateDataKeyRequest) Reset() {
 	*x = GenerateDataKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8060,7 +8179,7 @@ func (x *GenerateDataKeyRequest) String() string {
 func (*GenerateDataKeyRequest) ProtoMessage() {}
 
 func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8073,7 +8192,7 @@ func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyRequest.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GenerateDataKeyRequest) GetName() string {
@@ -8125,7 +8244,7 @@ type GenerateDataKeyReply struct {
 
 func (x *GenerateDataKeyReply) Reset() {
 	*x = GenerateDataKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8137,7 +8256,7 @@ func (x *GenerateDataKeyReply) String() string {
 func (*GenerateDataKeyReply) ProtoMessage() {}
 
 func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8150,7 +8269,7 @@ func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyReply.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GenerateDataKeyReply) GetKey() string {
@@ -8205,7 +8324,7 @@ type GetTangAdvertisementRequest struct {
 
 func (x *GetTangAdvertisementRequest) Reset() {
 	*x = GetTangAdvertisementRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8217,7 +8336,7 @@ func (x *GetTangAdvertisementRequest) String() string {
 func (*GetTangAdvertisementRequest) ProtoMessage() {}
 
 func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8230,7 +8349,7 @@ func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTangAdvertisementRequest.ProtoReflect.Descriptor instead.
 func (*GetTangAdvertisementRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetTangAdvertisementRequest) GetName() string {
@@ -8258,7 +8377,7 @@ type RecoverTangRequest struct {
 
 func (x *RecoverTangRequest) Reset() {
 	*x = RecoverTangRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8270,7 +8389,7 @@ func (x *RecoverTangRequest) String() string {
 func (*RecoverTangRequest) ProtoMessage() {}
 
 func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8283,7 +8402,7 @@ func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverTangRequest.ProtoReflect.Descriptor instead.
 func (*RecoverTangRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RecoverTangRequest) GetName() string {
@@ -8317,7 +8436,7 @@ type TangReply struct {
 
 func (x *TangReply) Reset() {
 	*x = TangReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8329,7 +8448,7 @@ func (x *TangReply) String() string {
 func (*TangReply) ProtoMessage() {}
 
 func (x *TangReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8342,7 +8461,7 @@ func (x *TangReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TangReply.ProtoReflect.Descriptor instead.
 func (*TangReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TangReply) GetJson() []byte {
@@ -8370,7 +8489,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8382,7 +8501,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8395,7 +8514,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AgreeRequest) GetName() string {
@@ -8434,7 +8553,7 @@ type AgreeReply struct {
 
 func (x *AgreeReply) Reset() {
 	*x = AgreeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8446,7 +8565,7 @@ func (x *AgreeReply) String() string {
 func (*AgreeReply) ProtoMessage() {}
 
 func (x *AgreeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8459,7 +8578,7 @@ func (x *AgreeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeReply.ProtoReflect.Descriptor instead.
 func (*AgreeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AgreeReply) GetKey() string {
@@ -8514,7 +8633,7 @@ type EncapsulateRequest struct {
 
 func (x *EncapsulateRequest) Reset() {
 	*x = EncapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8526,7 +8645,7 @@ func (x *EncapsulateRequest) String() string {
 func (*EncapsulateRequest) ProtoMessage() {}
 
 func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8539,7 +8658,7 @@ func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateRequest.ProtoReflect.Descriptor instead.
 func (*EncapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *EncapsulateRequest) GetName() string {
@@ -8571,7 +8690,7 @@ type EncapsulateReply struct {
 
 func (x *EncapsulateReply) Reset() {
 	*x = EncapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8583,7 +8702,7 @@ func (x *EncapsulateReply) String() string {
 func (*EncapsulateReply) ProtoMessage() {}
 
 func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8596,7 +8715,7 @@ func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateReply.ProtoReflect.Descriptor instead.
 func (*EncapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *EncapsulateReply) GetKey() string {
@@ -8660,7 +8779,7 @@ type DecapsulateRequest struct {
 
 func (x *DecapsulateRequest) Reset() {
 	*x = DecapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8791,7 @@ func (x *DecapsulateRequest) String() string {
 func (*DecapsulateRequest) ProtoMessage() {}
 
 func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8804,7 @@ func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateRequest.ProtoReflect.Descriptor instead.
 func (*DecapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DecapsulateRequest) GetName() string {
@@ -8730,7 +8849,7 @@ type DecapsulateReply struct {
 
 func (x *DecapsulateReply) Reset() {
 	*x = DecapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8742,7 +8861,7 @@ func (x *DecapsulateReply) String() string {
 func (*DecapsulateReply) ProtoMessage() {}
 
 func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8755,7 +8874,7 @@ func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateReply.ProtoReflect.Descriptor instead.
 func (*DecapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DecapsulateReply) GetKey() string {
@@ -8808,7 +8927,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8820,7 +8939,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8833,7 +8952,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
 }
 
 type StatusReply struct {
@@ -8877,7 +8996,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8889,7 +9008,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8902,7 +9021,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -9132,7 +9251,7 @@ type Alert struct {
 
 func (x *Alert) Reset() {
 	*x = Alert{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9144,7 +9263,7 @@ func (x *Alert) String() string {
 func (*Alert) ProtoMessage() {}
 
 func (x *Alert) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9157,7 +9276,7 @@ func (x *Alert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alert.ProtoReflect.Descriptor instead.
 func (*Alert) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Alert) GetName() string {
@@ -9234,7 +9353,7 @@ type AlertEvent struct {
 
 func (x *AlertEvent) Reset() {
 	*x = AlertEvent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9246,7 +9365,7 @@ func (x *AlertEvent) String() string {
 func (*AlertEvent) ProtoMessage() {}
 
 func (x *AlertEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9259,7 +9378,7 @@ func (x *AlertEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertEvent.ProtoReflect.Descriptor instead.
 func (*AlertEvent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AlertEvent) GetId() string {
@@ -9335,7 +9454,7 @@ type AcknowledgeAlertRequest struct {
 
 func (x *AcknowledgeAlertRequest) Reset() {
 	*x = AcknowledgeAlertRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9347,7 +9466,7 @@ func (x *AcknowledgeAlertRequest) String() string {
 func (*AcknowledgeAlertRequest) ProtoMessage() {}
 
 func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9360,7 +9479,7 @@ func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeAlertRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeAlertRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AcknowledgeAlertRequest) GetRequestId() string {
@@ -9423,7 +9542,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9435,7 +9554,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9448,7 +9567,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -9711,7 +9830,7 @@ type NodeLink struct {
 
 func (x *NodeLink) Reset() {
 	*x = NodeLink{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9723,7 +9842,7 @@ func (x *NodeLink) String() string {
 func (*NodeLink) ProtoMessage() {}
 
 func (x *NodeLink) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9736,7 +9855,7 @@ func (x *NodeLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLink.ProtoReflect.Descriptor instead.
 func (*NodeLink) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *NodeLink) GetTo() string {
@@ -9795,7 +9914,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9807,7 +9926,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9820,7 +9939,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
@@ -9868,7 +9987,7 @@ type RaiseFeatureLevelRequest struct {
 
 func (x *RaiseFeatureLevelRequest) Reset() {
 	*x = RaiseFeatureLevelRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9880,7 +9999,7 @@ func (x *RaiseFeatureLevelRequest) String() string {
 func (*RaiseFeatureLevelRequest) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9893,7 +10012,7 @@ func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RaiseFeatureLevelRequest) GetRequestId() string {
@@ -9920,7 +10039,7 @@ type RaiseFeatureLevelReply struct {
 
 func (x *RaiseFeatureLevelReply) Reset() {
 	*x = RaiseFeatureLevelReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9932,7 +10051,7 @@ func (x *RaiseFeatureLevelReply) String() string {
 func (*RaiseFeatureLevelReply) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9945,7 +10064,7 @@ func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelReply.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RaiseFeatureLevelReply) GetFeatureLevel() uint32 {
@@ -9973,7 +10092,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9985,7 +10104,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9998,7 +10117,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -10032,7 +10151,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10044,7 +10163,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10057,7 +10176,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -10082,7 +10201,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10094,7 +10213,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10107,7 +10226,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
 }
 
 type ListNodesReply struct {
@@ -10121,7 +10240,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10133,7 +10252,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10146,7 +10265,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -10196,7 +10315,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10208,7 +10327,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10221,7 +10340,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Node) GetId() string {
@@ -10365,7 +10484,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10377,7 +10496,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10390,7 +10509,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -10432,7 +10551,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10444,7 +10563,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10457,7 +10576,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -10486,7 +10605,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10498,7 +10617,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10511,7 +10630,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -10554,7 +10673,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10566,7 +10685,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10579,7 +10698,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -10637,7 +10756,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10649,7 +10768,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10662,7 +10781,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -10740,7 +10859,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10752,7 +10871,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10765,7 +10884,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -10804,7 +10923,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +10935,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +10948,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -10842,7 +10961,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10854,7 +10973,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10867,7 +10986,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -10899,7 +11018,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10911,7 +11030,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10924,7 +11043,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -10990,7 +11109,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11002,7 +11121,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11015,7 +11134,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -11070,7 +11189,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11082,7 +11201,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11095,7 +11214,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -11123,7 +11242,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11135,7 +11254,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11148,7 +11267,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -11196,7 +11315,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11208,7 +11327,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11221,7 +11340,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -11325,7 +11444,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11337,7 +11456,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11350,7 +11469,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -11378,7 +11497,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11390,7 +11509,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11403,7 +11522,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -11437,7 +11556,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11449,7 +11568,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11462,7 +11581,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -11489,7 +11608,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11501,7 +11620,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11514,7 +11633,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -11542,7 +11661,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11554,7 +11673,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11567,7 +11686,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -11620,7 +11739,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11632,7 +11751,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11645,7 +11764,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Token) GetId() string {
@@ -11812,7 +11931,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11824,7 +11943,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11837,7 +11956,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -11952,7 +12071,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11964,7 +12083,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11977,7 +12096,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -12084,7 +12203,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12096,7 +12215,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12109,7 +12228,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Denial) GetSerial() string {
@@ -12152,7 +12271,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12164,7 +12283,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12177,7 +12296,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -12219,7 +12338,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12231,7 +12350,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12244,7 +12363,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -12282,7 +12401,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12294,7 +12413,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12307,7 +12426,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -12361,7 +12480,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12373,7 +12492,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12386,7 +12505,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -12406,7 +12525,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12418,7 +12537,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12431,7 +12550,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -12469,7 +12588,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12481,7 +12600,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12494,7 +12613,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -12556,7 +12675,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12568,7 +12687,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12581,7 +12700,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -12606,7 +12725,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12618,7 +12737,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12631,7 +12750,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -12646,7 +12765,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12658,7 +12777,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12671,7 +12790,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -12705,7 +12824,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12717,7 +12836,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12730,7 +12849,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -12776,7 +12895,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12788,7 +12907,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12801,7 +12920,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Grant) GetId() string {
@@ -12956,7 +13075,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12968,7 +13087,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12981,7 +13100,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -13024,7 +13143,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13036,7 +13155,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13049,7 +13168,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -13091,7 +13210,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13103,7 +13222,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13116,7 +13235,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -13154,7 +13273,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13166,7 +13285,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13179,7 +13298,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -13236,7 +13355,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13248,7 +13367,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13261,7 +13380,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -13304,7 +13423,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13316,7 +13435,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13329,7 +13448,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -13374,7 +13493,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13386,7 +13505,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13399,7 +13518,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -13457,7 +13576,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13469,7 +13588,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13482,7 +13601,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -13528,7 +13647,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13540,7 +13659,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13553,7 +13672,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 type ListGroupsReply struct {
@@ -13566,7 +13685,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13578,7 +13697,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13591,7 +13710,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -13620,7 +13739,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13632,7 +13751,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13645,7 +13764,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Membership) GetGroup() string {
@@ -13691,7 +13810,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13703,7 +13822,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13716,7 +13835,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -13781,7 +13900,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13793,7 +13912,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13806,7 +13925,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -13854,7 +13973,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13866,7 +13985,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13879,7 +13998,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -13906,7 +14025,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13918,7 +14037,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13931,7 +14050,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -13961,7 +14080,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13973,7 +14092,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13986,7 +14105,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Holder) GetWho() string {
@@ -14034,7 +14153,7 @@ type ReplayUsesRequest struct {
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14046,7 +14165,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14059,7 +14178,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -14154,7 +14273,7 @@ type ReplayUsesReply struct {
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14166,7 +14285,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14179,7 +14298,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -14234,7 +14353,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14246,7 +14365,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14259,7 +14378,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -14293,7 +14412,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14305,7 +14424,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14318,7 +14437,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -14395,7 +14514,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14407,7 +14526,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14420,7 +14539,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -14455,7 +14574,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14467,7 +14586,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14480,7 +14599,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -14514,7 +14633,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14526,7 +14645,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14539,7 +14658,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -14568,7 +14687,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14580,7 +14699,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14593,7 +14712,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Remnant) GetKind() string {
@@ -14633,7 +14752,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14645,7 +14764,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14658,7 +14777,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -14728,7 +14847,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14740,7 +14859,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14753,7 +14872,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -14785,7 +14904,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14797,7 +14916,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14810,7 +14929,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 type ListApprovalsReply struct {
@@ -14823,7 +14942,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14835,7 +14954,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14848,7 +14967,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -14879,7 +14998,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14891,7 +15010,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14904,7 +15023,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -14960,7 +15079,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14972,7 +15091,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14985,7 +15104,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -15020,7 +15139,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15032,7 +15151,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15045,7 +15164,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -15078,7 +15197,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15090,7 +15209,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15103,7 +15222,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -15123,7 +15242,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15135,7 +15254,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15148,7 +15267,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -15199,7 +15318,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15211,7 +15330,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15224,7 +15343,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -15371,7 +15490,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15383,7 +15502,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15396,7 +15515,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -15433,7 +15552,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15445,7 +15564,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15458,7 +15577,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *Consent) GetBy() string {
@@ -15509,7 +15628,7 @@ type PasskeyAssertion struct {
 
 func (x *PasskeyAssertion) Reset() {
 	*x = PasskeyAssertion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15521,7 +15640,7 @@ func (x *PasskeyAssertion) String() string {
 func (*PasskeyAssertion) ProtoMessage() {}
 
 func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15534,7 +15653,7 @@ func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasskeyAssertion.ProtoReflect.Descriptor instead.
 func (*PasskeyAssertion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *PasskeyAssertion) GetPublicKey() []byte {
@@ -15580,7 +15699,7 @@ type Passkey struct {
 
 func (x *Passkey) Reset() {
 	*x = Passkey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15592,7 +15711,7 @@ func (x *Passkey) String() string {
 func (*Passkey) ProtoMessage() {}
 
 func (x *Passkey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15605,7 +15724,7 @@ func (x *Passkey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Passkey.ProtoReflect.Descriptor instead.
 func (*Passkey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *Passkey) GetId() string {
@@ -15666,7 +15785,7 @@ type ListPasskeysRequest struct {
 
 func (x *ListPasskeysRequest) Reset() {
 	*x = ListPasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15678,7 +15797,7 @@ func (x *ListPasskeysRequest) String() string {
 func (*ListPasskeysRequest) ProtoMessage() {}
 
 func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15691,7 +15810,7 @@ func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysRequest.ProtoReflect.Descriptor instead.
 func (*ListPasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *ListPasskeysRequest) GetRequest() string {
@@ -15713,7 +15832,7 @@ type ListPasskeysReply struct {
 
 func (x *ListPasskeysReply) Reset() {
 	*x = ListPasskeysReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15725,7 +15844,7 @@ func (x *ListPasskeysReply) String() string {
 func (*ListPasskeysReply) ProtoMessage() {}
 
 func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15738,7 +15857,7 @@ func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysReply.ProtoReflect.Descriptor instead.
 func (*ListPasskeysReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *ListPasskeysReply) GetItems() []*Passkey {
@@ -15779,7 +15898,7 @@ type AddPasskeyRequest struct {
 
 func (x *AddPasskeyRequest) Reset() {
 	*x = AddPasskeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15791,7 +15910,7 @@ func (x *AddPasskeyRequest) String() string {
 func (*AddPasskeyRequest) ProtoMessage() {}
 
 func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15804,7 +15923,7 @@ func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPasskeyRequest.ProtoReflect.Descriptor instead.
 func (*AddPasskeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *AddPasskeyRequest) GetName() string {
@@ -15833,7 +15952,7 @@ type RevokePasskeysRequest struct {
 
 func (x *RevokePasskeysRequest) Reset() {
 	*x = RevokePasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15845,7 +15964,7 @@ func (x *RevokePasskeysRequest) String() string {
 func (*RevokePasskeysRequest) ProtoMessage() {}
 
 func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15858,7 +15977,7 @@ func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokePasskeysRequest.ProtoReflect.Descriptor instead.
 func (*RevokePasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *RevokePasskeysRequest) GetRequestId() string {
@@ -15900,7 +16019,7 @@ type SetPasskeyAddressRequest struct {
 
 func (x *SetPasskeyAddressRequest) Reset() {
 	*x = SetPasskeyAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15912,7 +16031,7 @@ func (x *SetPasskeyAddressRequest) String() string {
 func (*SetPasskeyAddressRequest) ProtoMessage() {}
 
 func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15925,7 +16044,7 @@ func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasskeyAddressRequest.ProtoReflect.Descriptor instead.
 func (*SetPasskeyAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *SetPasskeyAddressRequest) GetRequestId() string {
@@ -15964,7 +16083,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15976,7 +16095,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15989,7 +16108,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -16051,7 +16170,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16063,7 +16182,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16076,7 +16195,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -16107,7 +16226,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16119,7 +16238,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16132,7 +16251,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -16178,7 +16297,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16190,7 +16309,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16203,7 +16322,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 type ListLockdownsReply struct {
@@ -16216,7 +16335,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16228,7 +16347,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16241,7 +16360,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -16270,7 +16389,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16282,7 +16401,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16295,7 +16414,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -16358,7 +16477,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16370,7 +16489,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16383,7 +16502,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -16536,7 +16655,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16548,7 +16667,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16561,7 +16680,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -16597,7 +16716,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16609,7 +16728,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16622,7 +16741,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -16714,7 +16833,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16726,7 +16845,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16739,7 +16858,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -16767,7 +16886,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16779,7 +16898,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16792,7 +16911,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -16824,7 +16943,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16836,7 +16955,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16849,7 +16968,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 type GetSelfReply struct {
@@ -16871,7 +16990,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16883,7 +17002,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16896,7 +17015,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -16982,7 +17101,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16994,7 +17113,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17007,7 +17126,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -17049,7 +17168,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17061,7 +17180,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17074,7 +17193,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -17110,7 +17229,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17122,7 +17241,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17135,7 +17254,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -17176,7 +17295,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17188,7 +17307,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17201,7 +17320,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -17230,7 +17349,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17242,7 +17361,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17255,7 +17374,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -17294,7 +17413,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17306,7 +17425,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17319,7 +17438,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 type EnrolFactorReply struct {
@@ -17332,7 +17451,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17344,7 +17463,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17357,7 +17476,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -17384,7 +17503,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17396,7 +17515,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17409,7 +17528,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -17436,7 +17555,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17448,7 +17567,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17461,7 +17580,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -17489,7 +17608,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17501,7 +17620,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17514,7 +17633,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -17552,7 +17671,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17564,7 +17683,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17577,7 +17696,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -17635,7 +17754,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17647,7 +17766,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17660,7 +17779,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -17703,7 +17822,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17715,7 +17834,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17728,7 +17847,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -17769,7 +17888,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17781,7 +17900,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17794,7 +17913,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -17872,7 +17991,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17884,7 +18003,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17897,7 +18016,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -17949,7 +18068,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17961,7 +18080,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17974,7 +18093,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -18079,7 +18198,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18091,7 +18210,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18104,7 +18223,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -18141,7 +18260,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18153,7 +18272,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18166,7 +18285,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -18215,7 +18334,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18227,7 +18346,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18240,7 +18359,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -18283,7 +18402,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18295,7 +18414,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18308,7 +18427,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -18397,7 +18516,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18409,7 +18528,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18422,7 +18541,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -18471,7 +18590,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18483,7 +18602,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18496,7 +18615,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -18558,7 +18677,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18570,7 +18689,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18583,7 +18702,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *Use) GetNode() string {
@@ -18787,7 +18906,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18799,7 +18918,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18812,7 +18931,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 type TreeHeadsReply struct {
@@ -18825,7 +18944,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18837,7 +18956,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18850,7 +18969,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -18881,7 +19000,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18893,7 +19012,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18906,7 +19025,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -18960,7 +19079,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18972,7 +19091,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18985,7 +19104,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -19012,7 +19131,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19024,7 +19143,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19037,7 +19156,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -19108,7 +19227,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19120,7 +19239,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19133,7 +19252,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -19179,7 +19298,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19191,7 +19310,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19204,7 +19323,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -19253,7 +19372,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19265,7 +19384,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19278,7 +19397,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -19313,7 +19432,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19325,7 +19444,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19338,7 +19457,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -19373,7 +19492,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19385,7 +19504,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19398,7 +19517,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -19441,7 +19560,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19453,7 +19572,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19466,7 +19585,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -19543,7 +19662,7 @@ type WalletApprovers struct {
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19555,7 +19674,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19568,7 +19687,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -19610,7 +19729,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19622,7 +19741,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19635,7 +19754,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -19719,7 +19838,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19731,7 +19850,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19744,7 +19863,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -19780,7 +19899,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19792,7 +19911,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19805,7 +19924,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -19850,7 +19969,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19862,7 +19981,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19875,7 +19994,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -19967,7 +20086,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19979,7 +20098,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19992,7 +20111,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *CallRule) GetContract() string {
@@ -20028,7 +20147,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20040,7 +20159,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20053,7 +20172,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -20101,7 +20220,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20113,7 +20232,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20126,7 +20245,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *Wallet) GetName() string {
@@ -20257,7 +20376,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20269,7 +20388,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20282,7 +20401,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -20357,7 +20476,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20369,7 +20488,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20382,7 +20501,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -20487,7 +20606,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20499,7 +20618,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20512,7 +20631,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -20545,7 +20664,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20557,7 +20676,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20570,7 +20689,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -20591,7 +20710,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20603,7 +20722,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20616,7 +20735,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -20651,7 +20770,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20663,7 +20782,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20676,7 +20795,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -20710,7 +20829,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20722,7 +20841,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20735,7 +20854,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -20767,7 +20886,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20779,7 +20898,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20792,7 +20911,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -20856,7 +20975,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20868,7 +20987,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20881,7 +21000,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -20923,7 +21042,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20935,7 +21054,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20948,7 +21067,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -20992,7 +21111,7 @@ type ChangeAddressListRequest struct {
 
 func (x *ChangeAddressListRequest) Reset() {
 	*x = ChangeAddressListRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21004,7 +21123,7 @@ func (x *ChangeAddressListRequest) String() string {
 func (*ChangeAddressListRequest) ProtoMessage() {}
 
 func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21017,7 +21136,7 @@ func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *ChangeAddressListRequest) GetRequestId() string {
@@ -21102,7 +21221,7 @@ type GetAddressListsRequest struct {
 
 func (x *GetAddressListsRequest) Reset() {
 	*x = GetAddressListsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21114,7 +21233,7 @@ func (x *GetAddressListsRequest) String() string {
 func (*GetAddressListsRequest) ProtoMessage() {}
 
 func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21127,7 +21246,7 @@ func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *GetAddressListsRequest) GetName() string {
@@ -21170,7 +21289,7 @@ type AddressListsReply struct {
 
 func (x *AddressListsReply) Reset() {
 	*x = AddressListsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21182,7 +21301,7 @@ func (x *AddressListsReply) String() string {
 func (*AddressListsReply) ProtoMessage() {}
 
 func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21195,7 +21314,7 @@ func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
 func (*AddressListsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *AddressListsReply) GetLists() []*AddressList {
@@ -21241,7 +21360,7 @@ type AddressList struct {
 
 func (x *AddressList) Reset() {
 	*x = AddressList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21253,7 +21372,7 @@ func (x *AddressList) String() string {
 func (*AddressList) ProtoMessage() {}
 
 func (x *AddressList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21266,7 +21385,7 @@ func (x *AddressList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
 func (*AddressList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *AddressList) GetName() string {
@@ -21330,7 +21449,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21342,7 +21461,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21355,7 +21474,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -21402,7 +21521,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21414,7 +21533,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21427,7 +21546,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -21491,7 +21610,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21503,7 +21622,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21516,7 +21635,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -21552,7 +21671,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21564,7 +21683,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21577,7 +21696,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -21610,7 +21729,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21622,7 +21741,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21635,7 +21754,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -21654,7 +21773,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21666,7 +21785,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21679,7 +21798,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -21709,7 +21828,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21721,7 +21840,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21734,7 +21853,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -21828,7 +21947,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21840,7 +21959,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21853,7 +21972,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -21904,7 +22023,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21916,7 +22035,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21929,7 +22048,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -21981,7 +22100,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21993,7 +22112,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22006,7 +22125,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -22063,7 +22182,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22075,7 +22194,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22088,7 +22207,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -22132,7 +22251,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22144,7 +22263,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22157,7 +22276,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -22221,7 +22340,7 @@ type SignedTransaction struct {
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22233,7 +22352,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22246,7 +22365,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -22388,7 +22507,7 @@ type WalletCoin struct {
 
 func (x *WalletCoin) Reset() {
 	*x = WalletCoin{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22400,7 +22519,7 @@ func (x *WalletCoin) String() string {
 func (*WalletCoin) ProtoMessage() {}
 
 func (x *WalletCoin) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22413,7 +22532,7 @@ func (x *WalletCoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
 func (*WalletCoin) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *WalletCoin) GetOutpoint() string {
@@ -22458,7 +22577,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22470,7 +22589,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22483,7 +22602,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -22547,7 +22666,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22559,7 +22678,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22572,7 +22691,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -22664,7 +22783,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22676,7 +22795,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22689,7 +22808,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *Issuer) GetName() string {
@@ -22789,7 +22908,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22801,7 +22920,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22814,7 +22933,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -22918,7 +23037,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22930,7 +23049,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22943,7 +23062,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *Template) GetName() string {
@@ -23035,7 +23154,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23047,7 +23166,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23060,7 +23179,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *Issued) GetSerial() string {
@@ -23143,7 +23262,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23155,7 +23274,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23168,7 +23287,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -23195,7 +23314,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23207,7 +23326,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23220,7 +23339,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -23247,7 +23366,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23259,7 +23378,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23272,7 +23391,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -23300,7 +23419,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23312,7 +23431,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23325,7 +23444,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -23364,7 +23483,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23376,7 +23495,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23389,7 +23508,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -23443,7 +23562,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23455,7 +23574,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23468,7 +23587,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -23490,7 +23609,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23502,7 +23621,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23515,7 +23634,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -23557,7 +23676,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23569,7 +23688,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23582,7 +23701,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -23617,7 +23736,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23629,7 +23748,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23642,7 +23761,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -23676,7 +23795,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23688,7 +23807,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23701,7 +23820,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -23728,7 +23847,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23740,7 +23859,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23753,7 +23872,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -23790,7 +23909,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23802,7 +23921,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23815,7 +23934,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -23919,7 +24038,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23931,7 +24050,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23944,7 +24063,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -24017,7 +24136,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24029,7 +24148,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24042,7 +24161,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -24100,7 +24219,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24112,7 +24231,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24125,7 +24244,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -24178,7 +24297,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24190,7 +24309,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24203,7 +24322,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -24268,7 +24387,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24280,7 +24399,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24293,7 +24412,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -24341,7 +24460,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24353,7 +24472,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24366,7 +24485,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -24397,7 +24516,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24409,7 +24528,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24422,7 +24541,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -24478,7 +24597,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24490,7 +24609,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24503,7 +24622,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -24547,7 +24666,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24559,7 +24678,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24572,7 +24691,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -24644,7 +24763,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24656,7 +24775,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24669,7 +24788,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -24704,7 +24823,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24716,7 +24835,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24729,7 +24848,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -24768,7 +24887,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24780,7 +24899,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24793,7 +24912,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *Custodian) GetName() string {
@@ -24849,7 +24968,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24861,7 +24980,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24874,7 +24993,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *RosterNode) GetId() string {
@@ -24908,7 +25027,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24920,7 +25039,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24933,7 +25052,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -24969,7 +25088,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24981,7 +25100,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24994,7 +25113,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -25089,7 +25208,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25101,7 +25220,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25114,7 +25233,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -25179,7 +25298,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25191,7 +25310,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25204,7 +25323,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -25254,7 +25373,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25266,7 +25385,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25279,7 +25398,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -25320,7 +25439,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25332,7 +25451,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25345,7 +25464,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -25381,7 +25500,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25393,7 +25512,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25406,7 +25525,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -25475,7 +25594,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25487,7 +25606,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25500,7 +25619,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -25527,7 +25646,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25539,7 +25658,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25552,7 +25671,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -25581,7 +25700,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25593,7 +25712,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25606,7 +25725,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -25649,7 +25768,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25661,7 +25780,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25674,7 +25793,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -25711,7 +25830,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25723,7 +25842,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25736,7 +25855,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -25788,7 +25907,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25800,7 +25919,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25813,7 +25932,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -25870,7 +25989,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25882,7 +26001,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25895,7 +26014,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -25938,7 +26057,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25950,7 +26069,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25963,7 +26082,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -26006,7 +26125,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26018,7 +26137,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26031,7 +26150,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -26072,7 +26191,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26084,7 +26203,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26097,7 +26216,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -26126,7 +26245,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26138,7 +26257,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26151,7 +26270,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -26193,7 +26312,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26205,7 +26324,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26218,7 +26337,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -26256,7 +26375,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26268,7 +26387,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26281,7 +26400,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -26337,7 +26456,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26349,7 +26468,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26362,7 +26481,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -26398,7 +26517,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26410,7 +26529,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26423,7 +26542,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -26466,7 +26585,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26478,7 +26597,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26491,7 +26610,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -26535,7 +26654,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26547,7 +26666,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26560,7 +26679,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -26610,7 +26729,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26622,7 +26741,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26635,7 +26754,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -26679,7 +26798,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26691,7 +26810,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26704,7 +26823,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -26752,7 +26871,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26764,7 +26883,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26777,7 +26896,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -26803,7 +26922,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26815,7 +26934,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26828,7 +26947,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -26848,7 +26967,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26860,7 +26979,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26873,7 +26992,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -26900,7 +27019,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26912,7 +27031,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26925,7 +27044,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -26969,7 +27088,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26981,7 +27100,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26994,7 +27113,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *Ceremony) GetId() string {
@@ -27143,7 +27262,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27155,7 +27274,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27168,7 +27287,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -27218,7 +27337,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27230,7 +27349,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27243,7 +27362,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -27288,7 +27407,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27300,7 +27419,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27313,7 +27432,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -27368,7 +27487,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27380,7 +27499,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27393,7 +27512,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -27423,7 +27542,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27435,7 +27554,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27448,7 +27567,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -27498,7 +27617,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27510,7 +27629,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27523,7 +27642,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -27556,7 +27675,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27568,7 +27687,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27581,7 +27700,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -27601,7 +27720,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27613,7 +27732,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27626,7 +27745,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -27652,7 +27771,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27664,7 +27783,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27677,7 +27796,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -27699,7 +27818,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27711,7 +27830,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27724,7 +27843,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -27763,7 +27882,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27775,7 +27894,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27788,7 +27907,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 type GetRostersReply struct {
@@ -27805,7 +27924,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27817,7 +27936,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27830,7 +27949,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -27877,7 +27996,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27889,7 +28008,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27902,7 +28021,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -27923,7 +28042,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27935,7 +28054,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27948,7 +28067,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -27984,7 +28103,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27996,7 +28115,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28009,7 +28128,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *SealMode) GetNode() string {
@@ -28048,7 +28167,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28060,7 +28179,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28073,7 +28192,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *NodeView) GetNode() string {
@@ -28128,7 +28247,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28140,7 +28259,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28153,7 +28272,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -28184,7 +28303,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28196,7 +28315,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28209,7 +28328,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -28316,14 +28435,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\x05 \x01(\fR\tpublicKey\x12!\n" +
 	"\fnext_version\x18\x06 \x01(\bR\vnextVersion\x12\x12\n" +
-	"\x04form\x18\a \x01(\tR\x04form\"\x91\x01\n" +
+	"\x04form\x18\a \x01(\tR\x04form\"\xc9\x01\n" +
 	"\x10ExportKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x1c\n" +
 	"\trecipient\x18\x04 \x01(\fR\trecipient\x12\x12\n" +
-	"\x04form\x18\x05 \x01(\tR\x04form\"\xdd\x01\n" +
+	"\x04form\x18\x05 \x01(\tR\x04form\x12\x14\n" +
+	"\x05cloud\x18\x06 \x01(\tR\x05cloud\x12 \n" +
+	"\vdestination\x18\a \x01(\tR\vdestination\"\x95\x02\n" +
 	"\x0eExportKeyReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
@@ -28332,7 +28453,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10recipient_sha256\x18\x05 \x01(\tR\x0frecipientSha256\x12\x18\n" +
 	"\awrapped\x18\x06 \x01(\fR\awrapped\x12\x12\n" +
 	"\x04node\x18\a \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\b \x01(\x04R\x05index\"9\n" +
+	"\x05index\x18\b \x01(\x04R\x05index\x12\x14\n" +
+	"\x05cloud\x18\t \x01(\tR\x05cloud\x12 \n" +
+	"\vdestination\x18\n" +
+	" \x01(\tR\vdestination\"\xc3\x01\n" +
+	"\aKeyCopy\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
+	"\x05cloud\x18\x02 \x01(\tR\x05cloud\x12 \n" +
+	"\vdestination\x18\x03 \x01(\tR\vdestination\x12)\n" +
+	"\x10recipient_sha256\x18\x04 \x01(\tR\x0frecipientSha256\x12;\n" +
+	"\vexported_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"exportedAt\"9\n" +
 	"\rGetKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05twins\x18\x02 \x01(\bR\x05twins\"\xec\x02\n" +
@@ -28637,7 +28768,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xb6\t\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\xea\t\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -28680,7 +28811,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06wallet\x18F \x01(\tR\x06wallet\x12#\n" +
 	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\x12\x12\n" +
 	"\x04kind\x18[ \x01(\tR\x04kind\x12\x14\n" +
-	"\x05decoy\x18_ \x01(\bR\x05decoy\"\xe9\n" +
+	"\x05decoy\x18_ \x01(\bR\x05decoy\x122\n" +
+	"\x06copies\x18x \x03(\v2\x1a.conclave.vault.v1.KeyCopyR\x06copies\"\xe9\n" +
 	"\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
@@ -31098,7 +31230,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 363)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 364)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -31109,1073 +31241,1076 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*ImportKeyRequest)(nil),            // 6: conclave.vault.v1.ImportKeyRequest
 	(*ExportKeyRequest)(nil),            // 7: conclave.vault.v1.ExportKeyRequest
 	(*ExportKeyReply)(nil),              // 8: conclave.vault.v1.ExportKeyReply
-	(*GetKeyRequest)(nil),               // 9: conclave.vault.v1.GetKeyRequest
-	(*ListKeysRequest)(nil),             // 10: conclave.vault.v1.ListKeysRequest
-	(*ListKeysReply)(nil),               // 11: conclave.vault.v1.ListKeysReply
-	(*KeyHistoryRequest)(nil),           // 12: conclave.vault.v1.KeyHistoryRequest
-	(*RotateKeyRequest)(nil),            // 13: conclave.vault.v1.RotateKeyRequest
-	(*ObjectContent)(nil),               // 14: conclave.vault.v1.ObjectContent
-	(*ObjectAttribute)(nil),             // 15: conclave.vault.v1.ObjectAttribute
-	(*Object)(nil),                      // 16: conclave.vault.v1.Object
-	(*CreateObjectRequest)(nil),         // 17: conclave.vault.v1.CreateObjectRequest
-	(*ObjectRequest)(nil),               // 18: conclave.vault.v1.ObjectRequest
-	(*ObjectReply)(nil),                 // 19: conclave.vault.v1.ObjectReply
-	(*FetchObjectReply)(nil),            // 20: conclave.vault.v1.FetchObjectReply
-	(*ObjectCipherRequest)(nil),         // 21: conclave.vault.v1.ObjectCipherRequest
-	(*ObjectCipherReply)(nil),           // 22: conclave.vault.v1.ObjectCipherReply
-	(*LocateObjectsRequest)(nil),        // 23: conclave.vault.v1.LocateObjectsRequest
-	(*LocateObjectsReply)(nil),          // 24: conclave.vault.v1.LocateObjectsReply
-	(*UpdateObjectRequest)(nil),         // 25: conclave.vault.v1.UpdateObjectRequest
-	(*ChangeObjectRequest)(nil),         // 26: conclave.vault.v1.ChangeObjectRequest
-	(*RenameObjectRequest)(nil),         // 27: conclave.vault.v1.RenameObjectRequest
-	(*ImportObjectRequest)(nil),         // 28: conclave.vault.v1.ImportObjectRequest
-	(*GetObjectFolderRequest)(nil),      // 29: conclave.vault.v1.GetObjectFolderRequest
-	(*SetObjectFolderRequest)(nil),      // 30: conclave.vault.v1.SetObjectFolderRequest
-	(*ObjectFolderReply)(nil),           // 31: conclave.vault.v1.ObjectFolderReply
-	(*Mount)(nil),                       // 32: conclave.vault.v1.Mount
-	(*GetMountRequest)(nil),             // 33: conclave.vault.v1.GetMountRequest
-	(*GetMountReply)(nil),               // 34: conclave.vault.v1.GetMountReply
-	(*ListMountsRequest)(nil),           // 35: conclave.vault.v1.ListMountsRequest
-	(*ListMountsReply)(nil),             // 36: conclave.vault.v1.ListMountsReply
-	(*SetMountRequest)(nil),             // 37: conclave.vault.v1.SetMountRequest
-	(*UpdateKeyRequest)(nil),            // 38: conclave.vault.v1.UpdateKeyRequest
-	(*SetKeyClassRequest)(nil),          // 39: conclave.vault.v1.SetKeyClassRequest
-	(*Link)(nil),                        // 40: conclave.vault.v1.Link
-	(*ChangeKeyRequest)(nil),            // 41: conclave.vault.v1.ChangeKeyRequest
-	(*CheckKeyChangeReply)(nil),         // 42: conclave.vault.v1.CheckKeyChangeReply
-	(*ResolveKeyRequest)(nil),           // 43: conclave.vault.v1.ResolveKeyRequest
-	(*ResolveKeyReply)(nil),             // 44: conclave.vault.v1.ResolveKeyReply
-	(*KeyReply)(nil),                    // 45: conclave.vault.v1.KeyReply
-	(*StillAdmitted)(nil),               // 46: conclave.vault.v1.StillAdmitted
-	(*Key)(nil),                         // 47: conclave.vault.v1.Key
-	(*KeyVersion)(nil),                  // 48: conclave.vault.v1.KeyVersion
-	(*UseLimit)(nil),                    // 49: conclave.vault.v1.UseLimit
-	(*KeyBudget)(nil),                   // 50: conclave.vault.v1.KeyBudget
-	(*Reserve)(nil),                     // 51: conclave.vault.v1.Reserve
-	(*SetBudgetRequest)(nil),            // 52: conclave.vault.v1.SetBudgetRequest
-	(*ReleaseKeysRequest)(nil),          // 53: conclave.vault.v1.ReleaseKeysRequest
-	(*OrderReply)(nil),                  // 54: conclave.vault.v1.OrderReply
-	(*Destruction)(nil),                 // 55: conclave.vault.v1.Destruction
-	(*Receipt)(nil),                     // 56: conclave.vault.v1.Receipt
-	(*Class)(nil),                       // 57: conclave.vault.v1.Class
-	(*Budget)(nil),                      // 58: conclave.vault.v1.Budget
-	(*Approval)(nil),                    // 59: conclave.vault.v1.Approval
-	(*CreateClassRequest)(nil),          // 60: conclave.vault.v1.CreateClassRequest
-	(*GetClassRequest)(nil),             // 61: conclave.vault.v1.GetClassRequest
-	(*ClassReply)(nil),                  // 62: conclave.vault.v1.ClassReply
-	(*ListClassesRequest)(nil),          // 63: conclave.vault.v1.ListClassesRequest
-	(*ListClassesReply)(nil),            // 64: conclave.vault.v1.ListClassesReply
-	(*UpdateClassRequest)(nil),          // 65: conclave.vault.v1.UpdateClassRequest
-	(*DeleteClassRequest)(nil),          // 66: conclave.vault.v1.DeleteClassRequest
-	(*CheckClassRequest)(nil),           // 67: conclave.vault.v1.CheckClassRequest
-	(*CheckClassReply)(nil),             // 68: conclave.vault.v1.CheckClassReply
-	(*ClassEffect)(nil),                 // 69: conclave.vault.v1.ClassEffect
-	(*Barrier)(nil),                     // 70: conclave.vault.v1.Barrier
-	(*Grace)(nil),                       // 71: conclave.vault.v1.Grace
-	(*GetPublicKeyRequest)(nil),         // 72: conclave.vault.v1.GetPublicKeyRequest
-	(*PublicKeyReply)(nil),              // 73: conclave.vault.v1.PublicKeyReply
-	(*BatchRequest)(nil),                // 74: conclave.vault.v1.BatchRequest
-	(*BatchReply)(nil),                  // 75: conclave.vault.v1.BatchReply
-	(*Item)(nil),                        // 76: conclave.vault.v1.Item
-	(*ItemReply)(nil),                   // 77: conclave.vault.v1.ItemReply
-	(*ItemError)(nil),                   // 78: conclave.vault.v1.ItemError
-	(*SignRequest)(nil),                 // 79: conclave.vault.v1.SignRequest
-	(*SignReply)(nil),                   // 80: conclave.vault.v1.SignReply
-	(*VerifyRequest)(nil),               // 81: conclave.vault.v1.VerifyRequest
-	(*VerifyReply)(nil),                 // 82: conclave.vault.v1.VerifyReply
-	(*MacRequest)(nil),                  // 83: conclave.vault.v1.MacRequest
-	(*MacReply)(nil),                    // 84: conclave.vault.v1.MacReply
-	(*VerifyMacRequest)(nil),            // 85: conclave.vault.v1.VerifyMacRequest
-	(*Bare)(nil),                        // 86: conclave.vault.v1.Bare
-	(*EncryptRequest)(nil),              // 87: conclave.vault.v1.EncryptRequest
-	(*EncryptReply)(nil),                // 88: conclave.vault.v1.EncryptReply
-	(*DecryptRequest)(nil),              // 89: conclave.vault.v1.DecryptRequest
-	(*DecryptReply)(nil),                // 90: conclave.vault.v1.DecryptReply
-	(*RewrapRequest)(nil),               // 91: conclave.vault.v1.RewrapRequest
-	(*RewrapReply)(nil),                 // 92: conclave.vault.v1.RewrapReply
-	(*GenerateDataKeyRequest)(nil),      // 93: conclave.vault.v1.GenerateDataKeyRequest
-	(*GenerateDataKeyReply)(nil),        // 94: conclave.vault.v1.GenerateDataKeyReply
-	(*GetTangAdvertisementRequest)(nil), // 95: conclave.vault.v1.GetTangAdvertisementRequest
-	(*RecoverTangRequest)(nil),          // 96: conclave.vault.v1.RecoverTangRequest
-	(*TangReply)(nil),                   // 97: conclave.vault.v1.TangReply
-	(*AgreeRequest)(nil),                // 98: conclave.vault.v1.AgreeRequest
-	(*AgreeReply)(nil),                  // 99: conclave.vault.v1.AgreeReply
-	(*EncapsulateRequest)(nil),          // 100: conclave.vault.v1.EncapsulateRequest
-	(*EncapsulateReply)(nil),            // 101: conclave.vault.v1.EncapsulateReply
-	(*DecapsulateRequest)(nil),          // 102: conclave.vault.v1.DecapsulateRequest
-	(*DecapsulateReply)(nil),            // 103: conclave.vault.v1.DecapsulateReply
-	(*StatusRequest)(nil),               // 104: conclave.vault.v1.StatusRequest
-	(*StatusReply)(nil),                 // 105: conclave.vault.v1.StatusReply
-	(*Alert)(nil),                       // 106: conclave.vault.v1.Alert
-	(*AlertEvent)(nil),                  // 107: conclave.vault.v1.AlertEvent
-	(*AcknowledgeAlertRequest)(nil),     // 108: conclave.vault.v1.AcknowledgeAlertRequest
-	(*NodeStatus)(nil),                  // 109: conclave.vault.v1.NodeStatus
-	(*NodeLink)(nil),                    // 110: conclave.vault.v1.NodeLink
-	(*BackupStatus)(nil),                // 111: conclave.vault.v1.BackupStatus
-	(*RaiseFeatureLevelRequest)(nil),    // 112: conclave.vault.v1.RaiseFeatureLevelRequest
-	(*RaiseFeatureLevelReply)(nil),      // 113: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 114: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 115: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 116: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 117: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 118: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 119: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 120: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 121: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 122: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 123: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 124: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 125: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 126: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 127: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 128: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 129: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 130: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 131: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 132: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 133: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 134: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 135: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 136: conclave.vault.v1.ListTokensReply
-	(*Token)(nil),                       // 137: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 138: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 139: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 140: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 141: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 142: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 143: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 144: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 145: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 146: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 147: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 148: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 149: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 150: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 151: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 152: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 153: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 154: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 155: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 156: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 157: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 158: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 159: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 160: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 161: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 162: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 163: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 164: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 165: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 166: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 167: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 168: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 169: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 170: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 171: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 172: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 173: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 174: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 175: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 176: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 177: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 178: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 179: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 180: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 181: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 182: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 183: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 184: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 185: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 186: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 187: conclave.vault.v1.Consent
-	(*PasskeyAssertion)(nil),            // 188: conclave.vault.v1.PasskeyAssertion
-	(*Passkey)(nil),                     // 189: conclave.vault.v1.Passkey
-	(*ListPasskeysRequest)(nil),         // 190: conclave.vault.v1.ListPasskeysRequest
-	(*ListPasskeysReply)(nil),           // 191: conclave.vault.v1.ListPasskeysReply
-	(*AddPasskeyRequest)(nil),           // 192: conclave.vault.v1.AddPasskeyRequest
-	(*RevokePasskeysRequest)(nil),       // 193: conclave.vault.v1.RevokePasskeysRequest
-	(*SetPasskeyAddressRequest)(nil),    // 194: conclave.vault.v1.SetPasskeyAddressRequest
-	(*DecideRequestRequest)(nil),        // 195: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 196: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 197: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 198: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 199: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 200: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 201: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 202: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 203: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 204: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 205: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 206: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 207: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 208: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 209: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 210: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 211: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 212: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 213: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 214: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 215: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 216: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 217: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 218: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 219: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 220: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 221: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 222: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 223: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 224: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 225: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 226: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 227: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 228: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 229: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 230: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 231: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 232: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 233: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 234: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 235: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 236: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 237: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 238: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 239: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 240: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 241: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 242: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 243: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 244: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 245: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 246: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 247: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 248: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 249: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 250: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 251: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 252: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 253: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 254: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 255: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 256: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 257: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 258: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 259: conclave.vault.v1.ReleaseWalletRequest
-	(*ChangeAddressListRequest)(nil),    // 260: conclave.vault.v1.ChangeAddressListRequest
-	(*GetAddressListsRequest)(nil),      // 261: conclave.vault.v1.GetAddressListsRequest
-	(*AddressListsReply)(nil),           // 262: conclave.vault.v1.AddressListsReply
-	(*AddressList)(nil),                 // 263: conclave.vault.v1.AddressList
-	(*SetWalletRescueRequest)(nil),      // 264: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 265: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 266: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 267: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 268: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 269: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 270: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 271: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 272: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 273: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 274: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 275: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 276: conclave.vault.v1.SignedTransaction
-	(*WalletCoin)(nil),                  // 277: conclave.vault.v1.WalletCoin
-	(*WalletPayment)(nil),               // 278: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 279: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 280: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 281: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 282: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 283: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 284: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 285: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 286: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 287: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 288: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 289: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 290: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 291: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 292: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 293: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 294: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 295: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 296: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 297: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 298: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 299: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 300: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 301: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 302: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 303: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 304: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 305: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 306: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 307: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 308: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 309: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 310: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 311: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 312: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 313: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 314: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 315: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 316: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 317: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 318: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 319: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 320: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 321: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 322: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 323: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 324: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 325: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 326: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 327: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 328: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 329: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 330: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 331: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 332: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 333: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 334: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 335: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 336: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 337: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 338: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 339: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 340: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 341: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 342: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 343: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 344: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 345: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 346: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 347: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 348: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 349: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 350: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 351: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 352: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 353: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 354: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 355: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 356: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 357: conclave.vault.v1.Master
-	nil,                                 // 358: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 359: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 360: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 361: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 362: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 363: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 364: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 365: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 366: google.protobuf.Duration
+	(*KeyCopy)(nil),                     // 9: conclave.vault.v1.KeyCopy
+	(*GetKeyRequest)(nil),               // 10: conclave.vault.v1.GetKeyRequest
+	(*ListKeysRequest)(nil),             // 11: conclave.vault.v1.ListKeysRequest
+	(*ListKeysReply)(nil),               // 12: conclave.vault.v1.ListKeysReply
+	(*KeyHistoryRequest)(nil),           // 13: conclave.vault.v1.KeyHistoryRequest
+	(*RotateKeyRequest)(nil),            // 14: conclave.vault.v1.RotateKeyRequest
+	(*ObjectContent)(nil),               // 15: conclave.vault.v1.ObjectContent
+	(*ObjectAttribute)(nil),             // 16: conclave.vault.v1.ObjectAttribute
+	(*Object)(nil),                      // 17: conclave.vault.v1.Object
+	(*CreateObjectRequest)(nil),         // 18: conclave.vault.v1.CreateObjectRequest
+	(*ObjectRequest)(nil),               // 19: conclave.vault.v1.ObjectRequest
+	(*ObjectReply)(nil),                 // 20: conclave.vault.v1.ObjectReply
+	(*FetchObjectReply)(nil),            // 21: conclave.vault.v1.FetchObjectReply
+	(*ObjectCipherRequest)(nil),         // 22: conclave.vault.v1.ObjectCipherRequest
+	(*ObjectCipherReply)(nil),           // 23: conclave.vault.v1.ObjectCipherReply
+	(*LocateObjectsRequest)(nil),        // 24: conclave.vault.v1.LocateObjectsRequest
+	(*LocateObjectsReply)(nil),          // 25: conclave.vault.v1.LocateObjectsReply
+	(*UpdateObjectRequest)(nil),         // 26: conclave.vault.v1.UpdateObjectRequest
+	(*ChangeObjectRequest)(nil),         // 27: conclave.vault.v1.ChangeObjectRequest
+	(*RenameObjectRequest)(nil),         // 28: conclave.vault.v1.RenameObjectRequest
+	(*ImportObjectRequest)(nil),         // 29: conclave.vault.v1.ImportObjectRequest
+	(*GetObjectFolderRequest)(nil),      // 30: conclave.vault.v1.GetObjectFolderRequest
+	(*SetObjectFolderRequest)(nil),      // 31: conclave.vault.v1.SetObjectFolderRequest
+	(*ObjectFolderReply)(nil),           // 32: conclave.vault.v1.ObjectFolderReply
+	(*Mount)(nil),                       // 33: conclave.vault.v1.Mount
+	(*GetMountRequest)(nil),             // 34: conclave.vault.v1.GetMountRequest
+	(*GetMountReply)(nil),               // 35: conclave.vault.v1.GetMountReply
+	(*ListMountsRequest)(nil),           // 36: conclave.vault.v1.ListMountsRequest
+	(*ListMountsReply)(nil),             // 37: conclave.vault.v1.ListMountsReply
+	(*SetMountRequest)(nil),             // 38: conclave.vault.v1.SetMountRequest
+	(*UpdateKeyRequest)(nil),            // 39: conclave.vault.v1.UpdateKeyRequest
+	(*SetKeyClassRequest)(nil),          // 40: conclave.vault.v1.SetKeyClassRequest
+	(*Link)(nil),                        // 41: conclave.vault.v1.Link
+	(*ChangeKeyRequest)(nil),            // 42: conclave.vault.v1.ChangeKeyRequest
+	(*CheckKeyChangeReply)(nil),         // 43: conclave.vault.v1.CheckKeyChangeReply
+	(*ResolveKeyRequest)(nil),           // 44: conclave.vault.v1.ResolveKeyRequest
+	(*ResolveKeyReply)(nil),             // 45: conclave.vault.v1.ResolveKeyReply
+	(*KeyReply)(nil),                    // 46: conclave.vault.v1.KeyReply
+	(*StillAdmitted)(nil),               // 47: conclave.vault.v1.StillAdmitted
+	(*Key)(nil),                         // 48: conclave.vault.v1.Key
+	(*KeyVersion)(nil),                  // 49: conclave.vault.v1.KeyVersion
+	(*UseLimit)(nil),                    // 50: conclave.vault.v1.UseLimit
+	(*KeyBudget)(nil),                   // 51: conclave.vault.v1.KeyBudget
+	(*Reserve)(nil),                     // 52: conclave.vault.v1.Reserve
+	(*SetBudgetRequest)(nil),            // 53: conclave.vault.v1.SetBudgetRequest
+	(*ReleaseKeysRequest)(nil),          // 54: conclave.vault.v1.ReleaseKeysRequest
+	(*OrderReply)(nil),                  // 55: conclave.vault.v1.OrderReply
+	(*Destruction)(nil),                 // 56: conclave.vault.v1.Destruction
+	(*Receipt)(nil),                     // 57: conclave.vault.v1.Receipt
+	(*Class)(nil),                       // 58: conclave.vault.v1.Class
+	(*Budget)(nil),                      // 59: conclave.vault.v1.Budget
+	(*Approval)(nil),                    // 60: conclave.vault.v1.Approval
+	(*CreateClassRequest)(nil),          // 61: conclave.vault.v1.CreateClassRequest
+	(*GetClassRequest)(nil),             // 62: conclave.vault.v1.GetClassRequest
+	(*ClassReply)(nil),                  // 63: conclave.vault.v1.ClassReply
+	(*ListClassesRequest)(nil),          // 64: conclave.vault.v1.ListClassesRequest
+	(*ListClassesReply)(nil),            // 65: conclave.vault.v1.ListClassesReply
+	(*UpdateClassRequest)(nil),          // 66: conclave.vault.v1.UpdateClassRequest
+	(*DeleteClassRequest)(nil),          // 67: conclave.vault.v1.DeleteClassRequest
+	(*CheckClassRequest)(nil),           // 68: conclave.vault.v1.CheckClassRequest
+	(*CheckClassReply)(nil),             // 69: conclave.vault.v1.CheckClassReply
+	(*ClassEffect)(nil),                 // 70: conclave.vault.v1.ClassEffect
+	(*Barrier)(nil),                     // 71: conclave.vault.v1.Barrier
+	(*Grace)(nil),                       // 72: conclave.vault.v1.Grace
+	(*GetPublicKeyRequest)(nil),         // 73: conclave.vault.v1.GetPublicKeyRequest
+	(*PublicKeyReply)(nil),              // 74: conclave.vault.v1.PublicKeyReply
+	(*BatchRequest)(nil),                // 75: conclave.vault.v1.BatchRequest
+	(*BatchReply)(nil),                  // 76: conclave.vault.v1.BatchReply
+	(*Item)(nil),                        // 77: conclave.vault.v1.Item
+	(*ItemReply)(nil),                   // 78: conclave.vault.v1.ItemReply
+	(*ItemError)(nil),                   // 79: conclave.vault.v1.ItemError
+	(*SignRequest)(nil),                 // 80: conclave.vault.v1.SignRequest
+	(*SignReply)(nil),                   // 81: conclave.vault.v1.SignReply
+	(*VerifyRequest)(nil),               // 82: conclave.vault.v1.VerifyRequest
+	(*VerifyReply)(nil),                 // 83: conclave.vault.v1.VerifyReply
+	(*MacRequest)(nil),                  // 84: conclave.vault.v1.MacRequest
+	(*MacReply)(nil),                    // 85: conclave.vault.v1.MacReply
+	(*VerifyMacRequest)(nil),            // 86: conclave.vault.v1.VerifyMacRequest
+	(*Bare)(nil),                        // 87: conclave.vault.v1.Bare
+	(*EncryptRequest)(nil),              // 88: conclave.vault.v1.EncryptRequest
+	(*EncryptReply)(nil),                // 89: conclave.vault.v1.EncryptReply
+	(*DecryptRequest)(nil),              // 90: conclave.vault.v1.DecryptRequest
+	(*DecryptReply)(nil),                // 91: conclave.vault.v1.DecryptReply
+	(*RewrapRequest)(nil),               // 92: conclave.vault.v1.RewrapRequest
+	(*RewrapReply)(nil),                 // 93: conclave.vault.v1.RewrapReply
+	(*GenerateDataKeyRequest)(nil),      // 94: conclave.vault.v1.GenerateDataKeyRequest
+	(*GenerateDataKeyReply)(nil),        // 95: conclave.vault.v1.GenerateDataKeyReply
+	(*GetTangAdvertisementRequest)(nil), // 96: conclave.vault.v1.GetTangAdvertisementRequest
+	(*RecoverTangRequest)(nil),          // 97: conclave.vault.v1.RecoverTangRequest
+	(*TangReply)(nil),                   // 98: conclave.vault.v1.TangReply
+	(*AgreeRequest)(nil),                // 99: conclave.vault.v1.AgreeRequest
+	(*AgreeReply)(nil),                  // 100: conclave.vault.v1.AgreeReply
+	(*EncapsulateRequest)(nil),          // 101: conclave.vault.v1.EncapsulateRequest
+	(*EncapsulateReply)(nil),            // 102: conclave.vault.v1.EncapsulateReply
+	(*DecapsulateRequest)(nil),          // 103: conclave.vault.v1.DecapsulateRequest
+	(*DecapsulateReply)(nil),            // 104: conclave.vault.v1.DecapsulateReply
+	(*StatusRequest)(nil),               // 105: conclave.vault.v1.StatusRequest
+	(*StatusReply)(nil),                 // 106: conclave.vault.v1.StatusReply
+	(*Alert)(nil),                       // 107: conclave.vault.v1.Alert
+	(*AlertEvent)(nil),                  // 108: conclave.vault.v1.AlertEvent
+	(*AcknowledgeAlertRequest)(nil),     // 109: conclave.vault.v1.AcknowledgeAlertRequest
+	(*NodeStatus)(nil),                  // 110: conclave.vault.v1.NodeStatus
+	(*NodeLink)(nil),                    // 111: conclave.vault.v1.NodeLink
+	(*BackupStatus)(nil),                // 112: conclave.vault.v1.BackupStatus
+	(*RaiseFeatureLevelRequest)(nil),    // 113: conclave.vault.v1.RaiseFeatureLevelRequest
+	(*RaiseFeatureLevelReply)(nil),      // 114: conclave.vault.v1.RaiseFeatureLevelReply
+	(*ConfirmClockRequest)(nil),         // 115: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 116: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 117: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 118: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 119: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 120: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 121: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 122: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 123: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 124: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 125: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 126: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 127: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 128: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 129: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 130: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 131: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 132: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 133: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 134: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 135: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 136: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 137: conclave.vault.v1.ListTokensReply
+	(*Token)(nil),                       // 138: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 139: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 140: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 141: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 142: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 143: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 144: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 145: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 146: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 147: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 148: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 149: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 150: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 151: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 152: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 153: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 154: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 155: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 156: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 157: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 158: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 159: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 160: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 161: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 162: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 163: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 164: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 165: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 166: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 167: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 168: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 169: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 170: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 171: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 172: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 173: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 174: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 175: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 176: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 177: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 178: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 179: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 180: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 181: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 182: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 183: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 184: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 185: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 186: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 187: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 188: conclave.vault.v1.Consent
+	(*PasskeyAssertion)(nil),            // 189: conclave.vault.v1.PasskeyAssertion
+	(*Passkey)(nil),                     // 190: conclave.vault.v1.Passkey
+	(*ListPasskeysRequest)(nil),         // 191: conclave.vault.v1.ListPasskeysRequest
+	(*ListPasskeysReply)(nil),           // 192: conclave.vault.v1.ListPasskeysReply
+	(*AddPasskeyRequest)(nil),           // 193: conclave.vault.v1.AddPasskeyRequest
+	(*RevokePasskeysRequest)(nil),       // 194: conclave.vault.v1.RevokePasskeysRequest
+	(*SetPasskeyAddressRequest)(nil),    // 195: conclave.vault.v1.SetPasskeyAddressRequest
+	(*DecideRequestRequest)(nil),        // 196: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 197: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 198: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 199: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 200: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 201: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 202: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 203: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 204: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 205: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 206: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 207: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 208: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 209: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 210: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 211: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 212: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 213: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 214: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 215: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 216: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 217: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 218: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 219: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 220: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 221: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 222: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 223: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 224: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 225: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 226: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 227: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 228: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 229: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 230: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 231: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 232: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 233: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 234: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 235: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 236: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 237: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 238: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 239: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 240: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 241: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 242: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 243: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 244: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 245: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 246: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 247: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 248: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 249: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 250: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 251: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 252: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 253: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 254: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 255: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 256: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 257: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 258: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 259: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 260: conclave.vault.v1.ReleaseWalletRequest
+	(*ChangeAddressListRequest)(nil),    // 261: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 262: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 263: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 264: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 265: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 266: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 267: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 268: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 269: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 270: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 271: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 272: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 273: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 274: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 275: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 276: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 277: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 278: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 279: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 280: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 281: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 282: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 283: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 284: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 285: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 286: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 287: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 288: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 289: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 290: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 291: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 292: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 293: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 294: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 295: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 296: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 297: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 298: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 299: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 300: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 301: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 302: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 303: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 304: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 305: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 306: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 307: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 308: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 309: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 310: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 311: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 312: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 313: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 314: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 315: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 316: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 317: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 318: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 319: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 320: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 321: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 322: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 323: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 324: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 325: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 326: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 327: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 328: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 329: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 330: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 331: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 332: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 333: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 334: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 335: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 336: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 337: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 338: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 339: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 340: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 341: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 342: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 343: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 344: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 345: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 346: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 347: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 348: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 349: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 350: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 351: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 352: conclave.vault.v1.GetRostersReply
+	(*GetViewsRequest)(nil),             // 353: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 354: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 355: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 356: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 357: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 358: conclave.vault.v1.Master
+	nil,                                 // 359: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 360: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 361: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 362: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 363: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 364: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 365: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 366: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 367: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	365, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	40,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	366, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	365, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	366, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
+	367, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	366, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	366, // 7: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
-	47,  // 8: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	365, // 9: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	14,  // 10: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
-	15,  // 11: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	365, // 12: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 13: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	365, // 14: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	365, // 15: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	365, // 16: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
-	14,  // 17: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
-	15,  // 18: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	365, // 19: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 20: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	47,  // 21: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
-	14,  // 22: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	365, // 23: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	365, // 24: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
-	15,  // 25: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	15,  // 26: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	365, // 27: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 28: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	14,  // 29: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
-	15,  // 30: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	365, // 31: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	365, // 32: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 33: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	366, // 34: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	366, // 35: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
-	2,   // 36: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
-	2,   // 37: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
-	32,  // 38: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
-	32,  // 39: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
-	32,  // 40: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
-	2,   // 41: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
-	40,  // 42: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
-	40,  // 43: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	365, // 44: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 45: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	366, // 46: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	0,   // 47: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	365, // 48: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	366, // 49: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
-	59,  // 50: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
-	47,  // 51: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	358, // 52: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	47,  // 53: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
-	46,  // 54: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
-	2,   // 55: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	365, // 56: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
-	48,  // 57: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
-	70,  // 58: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
-	40,  // 59: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
-	50,  // 60: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	365, // 61: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	366, // 62: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	365, // 63: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	16,  // 64: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	365, // 65: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	365, // 66: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	365, // 67: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	365, // 68: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	365, // 69: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	365, // 70: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	365, // 71: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	365, // 72: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	365, // 73: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 74: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	365, // 75: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	365, // 76: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	365, // 77: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	365, // 78: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	366, // 79: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
-	49,  // 80: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
-	51,  // 81: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	365, // 82: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	365, // 83: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
-	49,  // 84: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	365, // 85: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	365, // 86: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
-	56,  // 87: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	365, // 88: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	366, // 89: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	366, // 90: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	366, // 91: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
-	58,  // 92: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	366, // 93: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
-	59,  // 94: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	366, // 95: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	365, // 96: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	366, // 97: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	366, // 98: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	366, // 99: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	57,  // 100: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	57,  // 101: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	57,  // 102: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	57,  // 103: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	57,  // 104: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	69,  // 105: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	69,  // 106: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	71,  // 107: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	365, // 108: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	76,  // 109: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	77,  // 110: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	79,  // 111: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	81,  // 112: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	83,  // 113: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	85,  // 114: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	87,  // 115: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	89,  // 116: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	93,  // 117: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	91,  // 118: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	98,  // 119: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	100, // 120: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	102, // 121: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	78,  // 122: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	80,  // 123: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	82,  // 124: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	84,  // 125: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	82,  // 126: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	88,  // 127: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	90,  // 128: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	94,  // 129: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	92,  // 130: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	99,  // 131: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	101, // 132: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	103, // 133: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	359, // 134: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	360, // 135: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	86,  // 136: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	361, // 137: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	86,  // 138: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	362, // 139: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	86,  // 140: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	363, // 141: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	86,  // 142: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	109, // 143: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	365, // 144: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	365, // 145: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	315, // 146: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	319, // 147: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	71,  // 148: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	106, // 149: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	366, // 150: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	366, // 151: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	366, // 152: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	365, // 153: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	107, // 154: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	365, // 155: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	111, // 156: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	366, // 157: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	365, // 158: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	110, // 159: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	366, // 160: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	365, // 161: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	366, // 162: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	365, // 163: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	365, // 164: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	118, // 165: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	365, // 166: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	120, // 167: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	119, // 168: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	366, // 169: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	365, // 170: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	366, // 171: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 172: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	365, // 173: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	138, // 174: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	366, // 175: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	366, // 176: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	137, // 177: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	137, // 178: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	365, // 179: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	365, // 180: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	365, // 181: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	366, // 182: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	365, // 183: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	365, // 184: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	365, // 185: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	366, // 186: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	140, // 187: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	201, // 188: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	365, // 189: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	139, // 190: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	139, // 191: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 192: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 193: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	366, // 194: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	365, // 195: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	365, // 196: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	365, // 197: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	151, // 198: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	151, // 199: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	365, // 200: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	151, // 201: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	155, // 202: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	366, // 203: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	162, // 204: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	365, // 205: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	364, // 206: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	167, // 207: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	365, // 208: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	152, // 209: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	65,  // 210: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	39,  // 211: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	176, // 212: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	59,  // 213: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	229, // 214: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	365, // 215: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	172, // 216: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	176, // 217: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	229, // 218: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	167, // 219: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	175, // 220: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	365, // 221: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	59,  // 222: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	180, // 223: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	185, // 224: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	185, // 225: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	365, // 226: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	186, // 227: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	187, // 228: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	365, // 229: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	365, // 230: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	188, // 231: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	365, // 232: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	189, // 233: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	188, // 234: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	200, // 235: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	365, // 236: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 237: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	366, // 238: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	365, // 239: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	137, // 240: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	208, // 241: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	365, // 242: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	365, // 243: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	137, // 244: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	365, // 245: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	223, // 246: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	220, // 247: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 248: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	365, // 249: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	223, // 250: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	220, // 251: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 252: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	226, // 253: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	365, // 254: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	365, // 255: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	230, // 256: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	229, // 257: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	365, // 258: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	365, // 259: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	233, // 260: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	220, // 261: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	220, // 262: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	235, // 263: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	240, // 264: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	235, // 265: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	240, // 266: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	366, // 267: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	242, // 268: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	243, // 269: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	244, // 270: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	245, // 271: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	246, // 272: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	247, // 273: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	248, // 274: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	241, // 275: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	250, // 276: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	265, // 277: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	241, // 278: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 279: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	249, // 280: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	249, // 281: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	241, // 282: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	263, // 283: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	265, // 284: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	366, // 285: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	266, // 286: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	267, // 287: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	365, // 288: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	271, // 289: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	271, // 290: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	250, // 291: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	276, // 292: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	279, // 293: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	220, // 294: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	365, // 295: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	278, // 296: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	277, // 297: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	277, // 298: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	365, // 299: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	281, // 300: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	282, // 301: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	365, // 302: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	365, // 303: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 304: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	366, // 305: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	366, // 306: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	365, // 307: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	365, // 308: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	365, // 309: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	280, // 310: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	280, // 311: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	295, // 312: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	282, // 313: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 314: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 315: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	366, // 316: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	366, // 317: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	366, // 318: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	366, // 319: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	365, // 320: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	283, // 321: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	366, // 322: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	283, // 323: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	307, // 324: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	308, // 325: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	309, // 326: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	366, // 327: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	307, // 328: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	366, // 329: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	315, // 330: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	365, // 331: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	365, // 332: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	307, // 333: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	366, // 334: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	325, // 335: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	328, // 336: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	339, // 337: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	310, // 338: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	366, // 339: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 340: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	309, // 341: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	339, // 342: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	339, // 343: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	365, // 344: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	365, // 345: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	365, // 346: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	310, // 347: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	340, // 348: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	341, // 349: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	342, // 350: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	344, // 351: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	334, // 352: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	365, // 353: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	343, // 354: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	365, // 355: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	345, // 356: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	345, // 357: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	310, // 358: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	357, // 359: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	308, // 360: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	355, // 361: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	354, // 362: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	356, // 363: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	308, // 364: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	315, // 365: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	319, // 366: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	365, // 367: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 368: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	9,   // 369: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	43,  // 370: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	10,  // 371: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	12,  // 372: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	13,  // 373: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	41,  // 374: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	41,  // 375: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	72,  // 376: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	52,  // 377: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	53,  // 378: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	38,  // 379: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	39,  // 380: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 381: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 382: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 383: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	33,  // 384: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	35,  // 385: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	37,  // 386: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	60,  // 387: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	61,  // 388: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	63,  // 389: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	65,  // 390: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	66,  // 391: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	67,  // 392: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	79,  // 393: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	81,  // 394: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	83,  // 395: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	85,  // 396: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	87,  // 397: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	89,  // 398: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	93,  // 399: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	91,  // 400: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	98,  // 401: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	95,  // 402: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	96,  // 403: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	100, // 404: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	102, // 405: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	74,  // 406: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	74,  // 407: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	17,  // 408: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	18,  // 409: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	18,  // 410: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	21,  // 411: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	21,  // 412: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	23,  // 413: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	25,  // 414: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	26,  // 415: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	26,  // 416: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 417: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	28,  // 418: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	29,  // 419: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	30,  // 420: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	104, // 421: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	108, // 422: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	116, // 423: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	121, // 424: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	123, // 425: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	128, // 426: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	129, // 427: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	131, // 428: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	132, // 429: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	133, // 430: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	135, // 431: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	141, // 432: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	142, // 433: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	143, // 434: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	144, // 435: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	125, // 436: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	126, // 437: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	150, // 438: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	146, // 439: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	112, // 440: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	148, // 441: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	114, // 442: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	152, // 443: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	153, // 444: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	153, // 445: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	157, // 446: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	158, // 447: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	159, // 448: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	160, // 449: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	163, // 450: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	165, // 451: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	168, // 452: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	170, // 453: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	173, // 454: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	177, // 455: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	178, // 456: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	181, // 457: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	183, // 458: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	195, // 459: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	196, // 460: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	190, // 461: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	192, // 462: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	193, // 463: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	194, // 464: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	197, // 465: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	197, // 466: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	198, // 467: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	202, // 468: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	210, // 469: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	204, // 470: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	211, // 471: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	206, // 472: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	213, // 473: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	209, // 474: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	215, // 475: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	217, // 476: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	284, // 477: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	286, // 478: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	290, // 479: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	288, // 480: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	291, // 481: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	292, // 482: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	293, // 483: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	295, // 484: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	296, // 485: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	297, // 486: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	298, // 487: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	301, // 488: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	302, // 489: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	304, // 490: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	305, // 491: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	251, // 492: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	253, // 493: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	254, // 494: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	256, // 495: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	258, // 496: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	260, // 497: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	261, // 498: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	259, // 499: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	264, // 500: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	268, // 501: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	270, // 502: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	270, // 503: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	274, // 504: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	221, // 505: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	224, // 506: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	231, // 507: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	234, // 508: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	236, // 509: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	238, // 510: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	218, // 511: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	227, // 512: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	346, // 513: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	348, // 514: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	320, // 515: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	321, // 516: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	322, // 517: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	323, // 518: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	324, // 519: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	326, // 520: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	329, // 521: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	330, // 522: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	331, // 523: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	332, // 524: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	333, // 525: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	311, // 526: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	312, // 527: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	313, // 528: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	318, // 529: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	335, // 530: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	336, // 531: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	316, // 532: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	350, // 533: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	352, // 534: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	45,  // 535: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 536: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	44,  // 537: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	11,  // 538: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	222, // 539: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	45,  // 540: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 541: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	42,  // 542: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	73,  // 543: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	45,  // 544: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	54,  // 545: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	45,  // 546: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 547: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 548: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	45,  // 549: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 550: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	34,  // 551: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	36,  // 552: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	54,  // 553: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	62,  // 554: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	62,  // 555: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	64,  // 556: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	62,  // 557: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	54,  // 558: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	68,  // 559: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	80,  // 560: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	82,  // 561: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	84,  // 562: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	82,  // 563: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	88,  // 564: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	90,  // 565: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	94,  // 566: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	92,  // 567: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	99,  // 568: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	97,  // 569: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	97,  // 570: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	101, // 571: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	103, // 572: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	75,  // 573: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	75,  // 574: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	19,  // 575: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 576: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 577: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	22,  // 578: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	22,  // 579: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	24,  // 580: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	19,  // 581: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 582: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 583: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 584: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	19,  // 585: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	31,  // 586: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	31,  // 587: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	105, // 588: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	54,  // 589: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	117, // 590: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	122, // 591: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	124, // 592: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	54,  // 593: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	130, // 594: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	134, // 595: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	134, // 596: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	134, // 597: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 598: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	54,  // 599: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	54,  // 600: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	54,  // 601: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	145, // 602: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	127, // 603: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	127, // 604: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	54,  // 605: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	147, // 606: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	113, // 607: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	149, // 608: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	115, // 609: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	154, // 610: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	154, // 611: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	156, // 612: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	54,  // 613: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	54,  // 614: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	54,  // 615: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	161, // 616: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	164, // 617: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	166, // 618: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	169, // 619: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	171, // 620: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	174, // 621: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	54,  // 622: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	179, // 623: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	182, // 624: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	184, // 625: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	184, // 626: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	184, // 627: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	191, // 628: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	54,  // 629: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	54,  // 630: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	54,  // 631: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	54,  // 632: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	54,  // 633: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	199, // 634: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	203, // 635: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	212, // 636: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	205, // 637: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	212, // 638: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	207, // 639: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	214, // 640: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	54,  // 641: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	216, // 642: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	54,  // 643: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	285, // 644: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	287, // 645: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	285, // 646: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	289, // 647: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	285, // 648: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	285, // 649: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	294, // 650: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	300, // 651: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	300, // 652: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	300, // 653: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	299, // 654: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	300, // 655: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	303, // 656: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	300, // 657: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	306, // 658: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	252, // 659: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	252, // 660: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	255, // 661: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	257, // 662: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	252, // 663: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	262, // 664: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	262, // 665: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	252, // 666: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	252, // 667: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	269, // 668: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	272, // 669: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	273, // 670: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	275, // 671: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	222, // 672: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	225, // 673: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	232, // 674: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	235, // 675: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	237, // 676: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	239, // 677: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	219, // 678: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	228, // 679: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	347, // 680: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	349, // 681: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	338, // 682: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 683: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 684: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 685: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 686: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	327, // 687: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	338, // 688: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 689: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 690: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 691: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 692: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 693: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 694: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	314, // 695: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	351, // 696: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	338, // 697: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	337, // 698: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	317, // 699: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	351, // 700: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	353, // 701: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	535, // [535:702] is the sub-list for method output_type
-	368, // [368:535] is the sub-list for method input_type
-	368, // [368:368] is the sub-list for extension type_name
-	368, // [368:368] is the sub-list for extension extendee
-	0,   // [0:368] is the sub-list for field type_name
+	366, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	367, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	48,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
+	366, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
+	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	366, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	366, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	366, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	366, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
+	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	366, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	48,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
+	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
+	366, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	366, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	366, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
+	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
+	366, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	366, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	367, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
+	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
+	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
+	33,  // 40: conclave.vault.v1.ListMountsReply.items:type_name -> conclave.vault.v1.Mount
+	33,  // 41: conclave.vault.v1.SetMountRequest.mount:type_name -> conclave.vault.v1.Mount
+	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
+	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
+	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
+	366, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
+	366, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	367, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	60,  // 51: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
+	48,  // 52: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
+	359, // 53: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	48,  // 54: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
+	47,  // 55: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
+	2,   // 56: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
+	366, // 57: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	49,  // 58: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
+	71,  // 59: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
+	41,  // 60: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
+	51,  // 61: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
+	366, // 62: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	367, // 63: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	366, // 64: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	17,  // 65: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
+	9,   // 66: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
+	366, // 67: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	366, // 68: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	366, // 69: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	366, // 70: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	366, // 71: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	366, // 72: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	366, // 73: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	366, // 74: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	366, // 75: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	56,  // 76: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
+	366, // 77: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	366, // 78: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	366, // 79: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	366, // 80: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	367, // 81: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	50,  // 82: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
+	52,  // 83: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
+	366, // 84: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	366, // 85: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	50,  // 86: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
+	366, // 87: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	366, // 88: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	57,  // 89: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
+	366, // 90: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	367, // 91: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	367, // 92: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	367, // 93: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	59,  // 94: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
+	367, // 95: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	60,  // 96: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
+	367, // 97: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	366, // 98: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	367, // 99: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	367, // 100: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	367, // 101: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	58,  // 102: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	58,  // 103: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	58,  // 104: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	58,  // 105: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	58,  // 106: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	70,  // 107: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	70,  // 108: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	72,  // 109: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	366, // 110: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	77,  // 111: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	78,  // 112: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	80,  // 113: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	82,  // 114: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	84,  // 115: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	86,  // 116: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	88,  // 117: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	90,  // 118: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	94,  // 119: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	92,  // 120: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	99,  // 121: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	101, // 122: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	103, // 123: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	79,  // 124: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	81,  // 125: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	83,  // 126: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	85,  // 127: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	83,  // 128: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	89,  // 129: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	91,  // 130: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	95,  // 131: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	93,  // 132: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	100, // 133: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	102, // 134: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	104, // 135: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	360, // 136: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	361, // 137: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	87,  // 138: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	362, // 139: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	87,  // 140: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	363, // 141: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	87,  // 142: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	364, // 143: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	87,  // 144: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	110, // 145: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	366, // 146: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	366, // 147: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	316, // 148: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	320, // 149: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	72,  // 150: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	107, // 151: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	367, // 152: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	367, // 153: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	367, // 154: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	366, // 155: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	108, // 156: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	366, // 157: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	112, // 158: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	367, // 159: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	366, // 160: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	111, // 161: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	367, // 162: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	366, // 163: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	367, // 164: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	366, // 165: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	366, // 166: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	119, // 167: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	366, // 168: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	121, // 169: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	120, // 170: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	367, // 171: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	366, // 172: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	367, // 173: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	139, // 174: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	366, // 175: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	139, // 176: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	367, // 177: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	367, // 178: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	138, // 179: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	138, // 180: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	366, // 181: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	366, // 182: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	366, // 183: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	367, // 184: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	366, // 185: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	366, // 186: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	366, // 187: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	367, // 188: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	141, // 189: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	202, // 190: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	366, // 191: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	140, // 192: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	140, // 193: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 194: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 195: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	367, // 196: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	366, // 197: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	366, // 198: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	366, // 199: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	152, // 200: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	152, // 201: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	366, // 202: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	152, // 203: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	156, // 204: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	367, // 205: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	163, // 206: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	366, // 207: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	365, // 208: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	168, // 209: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	366, // 210: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	153, // 211: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	66,  // 212: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	40,  // 213: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	177, // 214: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	60,  // 215: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	230, // 216: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	366, // 217: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	173, // 218: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	177, // 219: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	230, // 220: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	168, // 221: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	176, // 222: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	366, // 223: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	60,  // 224: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	181, // 225: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	186, // 226: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	186, // 227: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	366, // 228: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	187, // 229: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	188, // 230: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	366, // 231: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	366, // 232: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	189, // 233: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	366, // 234: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	190, // 235: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	189, // 236: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	201, // 237: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	366, // 238: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 239: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	367, // 240: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	366, // 241: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	138, // 242: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	209, // 243: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	366, // 244: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	366, // 245: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	138, // 246: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	366, // 247: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	224, // 248: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	221, // 249: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	366, // 250: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	366, // 251: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	224, // 252: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	221, // 253: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	366, // 254: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	227, // 255: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	366, // 256: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	366, // 257: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	231, // 258: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	230, // 259: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	366, // 260: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	366, // 261: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	234, // 262: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	221, // 263: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	221, // 264: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	236, // 265: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	241, // 266: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	236, // 267: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	241, // 268: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	367, // 269: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	243, // 270: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	244, // 271: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	245, // 272: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	246, // 273: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	247, // 274: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	248, // 275: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	249, // 276: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	242, // 277: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	251, // 278: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	266, // 279: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	242, // 280: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 281: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	250, // 282: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	250, // 283: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	242, // 284: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	264, // 285: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	266, // 286: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	367, // 287: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	267, // 288: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	268, // 289: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	366, // 290: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	272, // 291: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	272, // 292: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	251, // 293: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	277, // 294: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	280, // 295: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	221, // 296: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	366, // 297: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	279, // 298: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	278, // 299: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	278, // 300: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	366, // 301: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	282, // 302: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	283, // 303: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	366, // 304: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	366, // 305: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 306: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	367, // 307: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	367, // 308: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	366, // 309: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	366, // 310: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	366, // 311: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	281, // 312: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	281, // 313: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	296, // 314: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	283, // 315: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 316: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 317: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	367, // 318: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	367, // 319: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	367, // 320: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	367, // 321: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	366, // 322: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	284, // 323: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	367, // 324: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	284, // 325: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	308, // 326: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	309, // 327: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	310, // 328: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	367, // 329: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	308, // 330: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	367, // 331: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	316, // 332: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	366, // 333: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	366, // 334: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	308, // 335: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	367, // 336: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	326, // 337: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	329, // 338: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	340, // 339: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	311, // 340: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	367, // 341: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	139, // 342: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	310, // 343: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	340, // 344: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	340, // 345: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	366, // 346: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	366, // 347: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	366, // 348: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	311, // 349: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	341, // 350: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	342, // 351: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	343, // 352: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	345, // 353: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	335, // 354: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	366, // 355: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	344, // 356: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	366, // 357: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	346, // 358: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	346, // 359: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	311, // 360: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	358, // 361: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	309, // 362: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	356, // 363: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	355, // 364: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	357, // 365: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	309, // 366: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	316, // 367: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	320, // 368: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	366, // 369: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 370: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 371: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	44,  // 372: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 373: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 374: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 375: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 376: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 377: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	73,  // 378: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	53,  // 379: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	54,  // 380: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 381: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 382: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 383: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 384: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 385: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 386: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 387: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 388: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	61,  // 389: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	62,  // 390: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	64,  // 391: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	66,  // 392: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	67,  // 393: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	68,  // 394: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	80,  // 395: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	82,  // 396: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	84,  // 397: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	86,  // 398: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	88,  // 399: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	90,  // 400: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	94,  // 401: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	92,  // 402: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	99,  // 403: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	96,  // 404: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	97,  // 405: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	101, // 406: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	103, // 407: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	75,  // 408: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	75,  // 409: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 410: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 411: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 412: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 413: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 414: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 415: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 416: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 417: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 418: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 419: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 420: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 421: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 422: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	105, // 423: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	109, // 424: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	117, // 425: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	122, // 426: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	124, // 427: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	129, // 428: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	130, // 429: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	132, // 430: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	133, // 431: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	134, // 432: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	136, // 433: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	142, // 434: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	143, // 435: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	144, // 436: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	145, // 437: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	126, // 438: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	127, // 439: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	151, // 440: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	147, // 441: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	113, // 442: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	149, // 443: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	115, // 444: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	153, // 445: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	154, // 446: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	154, // 447: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	158, // 448: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	159, // 449: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	160, // 450: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	161, // 451: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	164, // 452: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	166, // 453: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	169, // 454: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	171, // 455: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	174, // 456: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	178, // 457: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	179, // 458: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	182, // 459: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	184, // 460: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	196, // 461: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	197, // 462: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	191, // 463: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	193, // 464: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	194, // 465: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	195, // 466: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	198, // 467: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	198, // 468: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	199, // 469: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	203, // 470: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	211, // 471: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	205, // 472: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	212, // 473: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	207, // 474: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	214, // 475: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	210, // 476: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	216, // 477: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	218, // 478: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	285, // 479: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	287, // 480: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	291, // 481: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	289, // 482: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	292, // 483: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	293, // 484: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	294, // 485: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	296, // 486: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	297, // 487: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	298, // 488: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	299, // 489: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	302, // 490: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	303, // 491: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	305, // 492: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	306, // 493: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	252, // 494: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	254, // 495: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	255, // 496: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	257, // 497: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	259, // 498: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	261, // 499: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	262, // 500: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	260, // 501: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	265, // 502: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	269, // 503: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	271, // 504: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	271, // 505: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	275, // 506: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	222, // 507: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	225, // 508: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	232, // 509: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	235, // 510: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	237, // 511: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	239, // 512: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	219, // 513: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	228, // 514: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	347, // 515: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	349, // 516: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	321, // 517: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	322, // 518: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	323, // 519: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	324, // 520: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	325, // 521: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	327, // 522: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	330, // 523: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	331, // 524: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	332, // 525: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	333, // 526: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	334, // 527: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	312, // 528: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	313, // 529: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	314, // 530: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	319, // 531: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	336, // 532: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	337, // 533: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	317, // 534: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	351, // 535: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	353, // 536: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	46,  // 537: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 538: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 539: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 540: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	223, // 541: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	46,  // 542: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 543: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 544: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	74,  // 545: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	46,  // 546: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	55,  // 547: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	46,  // 548: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 549: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 550: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	46,  // 551: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 552: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 553: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 554: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	55,  // 555: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	63,  // 556: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	63,  // 557: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	65,  // 558: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	63,  // 559: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 560: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	69,  // 561: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	81,  // 562: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	83,  // 563: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	85,  // 564: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	83,  // 565: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	89,  // 566: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	91,  // 567: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	95,  // 568: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	93,  // 569: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	100, // 570: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	98,  // 571: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	98,  // 572: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	102, // 573: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	104, // 574: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	76,  // 575: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	76,  // 576: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 577: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 578: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 579: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 580: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 581: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 582: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 583: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 584: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 585: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 586: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 587: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 588: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 589: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	106, // 590: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	55,  // 591: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	118, // 592: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	123, // 593: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	125, // 594: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	55,  // 595: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	131, // 596: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	135, // 597: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 598: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 599: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	137, // 600: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	55,  // 601: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 602: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 603: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	146, // 604: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	128, // 605: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	128, // 606: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	55,  // 607: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	148, // 608: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	114, // 609: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	150, // 610: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	116, // 611: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	155, // 612: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	155, // 613: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	157, // 614: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	55,  // 615: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 616: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 617: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	162, // 618: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	165, // 619: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	167, // 620: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	170, // 621: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	172, // 622: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	175, // 623: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	55,  // 624: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	180, // 625: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	183, // 626: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	185, // 627: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 628: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 629: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	192, // 630: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	55,  // 631: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	55,  // 632: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	55,  // 633: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	55,  // 634: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	55,  // 635: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	200, // 636: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	204, // 637: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	213, // 638: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	206, // 639: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	213, // 640: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	208, // 641: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	215, // 642: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	55,  // 643: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	217, // 644: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	55,  // 645: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	286, // 646: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	288, // 647: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	286, // 648: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	290, // 649: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	286, // 650: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	286, // 651: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	295, // 652: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	301, // 653: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	301, // 654: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	301, // 655: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	300, // 656: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	301, // 657: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	304, // 658: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	301, // 659: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	307, // 660: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	253, // 661: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 662: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	256, // 663: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	258, // 664: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	253, // 665: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	263, // 666: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	263, // 667: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	253, // 668: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 669: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	270, // 670: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	273, // 671: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	274, // 672: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	276, // 673: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	223, // 674: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	226, // 675: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	233, // 676: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	236, // 677: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	238, // 678: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	240, // 679: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	220, // 680: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	229, // 681: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	348, // 682: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	350, // 683: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	339, // 684: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 685: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 686: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 687: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 688: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	328, // 689: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	339, // 690: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 691: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 692: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 693: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 694: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 695: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 696: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 697: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	352, // 698: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	339, // 699: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 700: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	318, // 701: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	352, // 702: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	354, // 703: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	537, // [537:704] is the sub-list for method output_type
+	370, // [370:537] is the sub-list for method input_type
+	370, // [370:370] is the sub-list for extension type_name
+	370, // [370:370] is the sub-list for extension extendee
+	0,   // [0:370] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -32183,9 +32318,9 @@ func file_transport_vaultpb_vault_proto_init() {
 	if File_transport_vaultpb_vault_proto != nil {
 		return
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[9].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[36].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[74].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[10].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[37].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[75].OneofWrappers = []any{
 		(*Item_Sign)(nil),
 		(*Item_Verify)(nil),
 		(*Item_Mac)(nil),
@@ -32198,7 +32333,7 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*Item_Encapsulate)(nil),
 		(*Item_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[75].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[76].OneofWrappers = []any{
 		(*ItemReply_Error)(nil),
 		(*ItemReply_Sign)(nil),
 		(*ItemReply_Verify)(nil),
@@ -32212,24 +32347,24 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ItemReply_Encapsulate)(nil),
 		(*ItemReply_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[77].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[81].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[85].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[126].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[166].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[78].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[82].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[86].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[127].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[167].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[279].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[288].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[280].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[289].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   363,
+			NumMessages:   364,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

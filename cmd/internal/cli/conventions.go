@@ -48,10 +48,30 @@ func EndsInSeparator(path string) bool { return path != "" && os.IsPathSeparator
 
 // export returns the shell's command that sets an environment variable.
 func (c conventions) export(name, value string) string {
-	if c.powerShell { // it ends a string at typographic quotes too
-		return "$env:" + name + "='" + strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛").Replace(value) + "'"
+	if c.powerShell {
+		return "$env:" + name + "=" + c.quote(value)
 	}
-	return "export " + name + "='" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+	return "export " + name + "=" + c.quote(value)
+}
+
+func (c conventions) quote(value string) string {
+	if c.powerShell { // it ends a string at typographic quotes too
+		return "'" + strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛").Replace(value) + "'"
+	}
+	return "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// ShellLine returns a command as the user would type it into this system's shell.
+func ShellLine(words []string) string {
+	line := make([]string, len(words))
+	for i, word := range words {
+		if line[i] = word; !plainWord.MatchString(word) {
+			line[i] = here.quote(word)
+		}
+	}
+	return strings.Join(line, " ")
 }
 
 // hint translates a hint that begins with "export NAME=VALUE …", whose values are placeholders without spaces.

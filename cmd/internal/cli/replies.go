@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -102,6 +103,16 @@ var versionTable = Layout{
 		Column{"PLANNED", planned})...),
 }
 
+var copyTable = Layout{
+	[]Column{At("version"), As("exported", "exported_at"), At("cloud"), {"COPY AT", placeOfCopy}},
+	ColumnsOf("version", "exported_at", "cloud", "destination", "recipient_sha256"),
+}
+
+// placeOfCopy is the cloud's identifier, or else the recipient's key. It returns any as every Column does.
+func placeOfCopy(o Object) any {
+	return cmp.Or(TextOf(o.Get("destination")), "sha256:"+TextOf(o.Get("recipient_sha256")))
+}
+
 // lastUsed is as exact as the cluster knows it.
 func lastUsed(o Object) any {
 	if at, ok := o.Get("last_used_at").(time.Time); ok {
@@ -162,7 +173,7 @@ func tables(answer any) map[string]Layout {
 		}
 		return all
 	case *vaultpb.KeyReply:
-		return map[string]Layout{"versions": versionTable}
+		return map[string]Layout{"versions": versionTable, "copies": copyTable}
 	case *vaultpb.IssuerReply:
 		return map[string]Layout{"certificates": authorityTable, "templates": templateTable}
 	case *vaultpb.StatusReply:

@@ -46,6 +46,9 @@ func keyAct(command fsm.Command, terms []Fact) string {
 	case fsm.RotateKey:
 		return "rotate key " + string(c.Name)
 	case fsm.ExportKey:
+		if c.Cloud != "" {
+			return "export " + versionOf(c.Name, c.Version) + " to " + c.Cloud.Title()
+		}
 		return "export " + versionOf(c.Name, c.Version)
 	case fsm.UpdateKey:
 		return "change " + some(updated(c, terms), inHeadline) + " of key " + string(c.Name)

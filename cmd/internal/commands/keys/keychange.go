@@ -75,6 +75,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 				return err
 			}
 		}
+		suspends := ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND // it is urgent and can be undone, so its warning comes afterwards
+		if ch.restricts && !suspends {
+			before, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name}) // the change itself says what is wrong
+			warnOfCopies(e, before.GetKey(), req)
+		}
 		if what := advice.Lasting(req); what != "" {
 			impact.SayUsers(cmd.Context(), e, c, impact.Trial{}, 2*time.Second, &vaultpb.ReplayUsesRequest{Key: name}, "were made with this key")
 			if err := e.Confirm(cmd.Context(), what); err != nil {
@@ -85,7 +90,10 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if err == nil {
 			err = checkRefusal(req, reply.GetKey())
 		}
-		if ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
+		if suspends {
+			warnOfCopies(e, reply.GetKey(), req)
+		}
+		if suspends && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
 			e.Say("warning: this request was already applied, and the key has been resumed since; to suspend it again, leave --request-id out")
 		} else if err == nil && ch.restricts && !e.Structured() {
 			e.Say("in force on every node")
@@ -121,6 +129,12 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		c.Flags().Var(cli.Period{Into: &req.After}, "after", "waiting period before destruction, for example 7d (default: the class's minimum)")
 	}
 	return c
+}
+
+func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {
+	for _, warning := range advice.Copies(k, req.GetVersion(), req.GetAction()) {
+		e.Say("%s", warning)
+	}
 }
 
 func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {

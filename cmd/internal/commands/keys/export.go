@@ -1,0 +1,168 @@
+package keys
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/cloudimport"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+)
+
+// export is one run of key export.
+type export struct {
+	env                  *cli.Env
+	req                  *vaultpb.ExportKeyRequest
+	to, out, fingerprint string
+}
+
+func keyExport(e *cli.Env) *cobra.Command {
+	x := &export{env: e, req: &vaultpb.ExportKeyRequest{}}
+	c := keyArg(e, "export", "Export a key version, wrapped to a recipient's public key", x.run)
+	s := c.Flags()
+	s.StringVar(&x.to, "to", "", "`file` with the recipient's public key, as PEM: RSA of at least 3072 bits, or P-256; "+
+		"with --for, the wrapping key as you downloaded it")
+	s.StringVar(&x.out, "out", "", "output `file` for the wrapped material; - is stdout")
+	s.StringVar(&x.req.Cloud, "for", "",
+		"`"+strings.Join(cloudimport.Names(), "|")+"`: write that cloud's import format, and print its import command")
+	s.StringVar(&x.req.Destination, "destination", "",
+		"with --for, the `id` of the AWS key, Azure key exchange key or Google import job (default: from the file in --to)")
+	s.StringVar(&x.req.Form, "form", "", "`"+strings.Join(hsm.ExportFormNames(), "|")+"`: "+
+		"wrapping method (default: chosen by the type of the recipient's key, or by --for)")
+	fingerprintFlag(c, &x.fingerprint)
+	versionFlag(e, c, &x.req.Version, "key version; 0 means the primary version")
+	cli.Complete(c, "for", cloudimport.Names()...)
+	cli.Complete(c, "form", hsm.ExportFormNames()...)
+	cli.Required(c, "to", "out")
+	return c
+}
+
+func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
+	e, req := x.env, x.req
+	req.Name, req.RequestId = name, e.Flags.RequestID
+	form, err := hsm.ParseExportForm(req.GetForm())
+	switch {
+	case err != nil:
+		return cli.BadArgument(err.Error(), "")
+	case cmd.Flags().Changed("for"):
+		return x.forCloud(cmd, c, form)
+	case req.GetDestination() != "":
+		return cli.BadArgument("--destination needs --for", "")
+	}
+	if req.Recipient, err = cli.ReadPublicKey(e, x.to, "the recipient's"); err != nil {
+		return err
+	}
+	if _, err := hsm.ParseRecipient(req.GetRecipient(), form); err != nil { // mistakes are found here, where the file is
+		return cli.BadArgument(err.Error(), "an RSA key of at least 3072 bits, or a P-256 key")
+	}
+	if err := compared(e, cmd.Context(), req.GetRecipient(), x.to, x.fingerprint); err != nil {
+		return err
+	}
+	reply, err := c.ExportKey(cmd.Context(), req)
+	if err != nil {
+		return err
+	}
+	return deliver(e, cmd, reply, "wrapped", reply.GetWrapped(), x.out)
+}
+
+// forCloud checks all that it can before it asks for the export, which may use up an approval.
+func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) error {
+	e, req := x.env, x.req
+	download, err := e.ReadInput(x.to, cloudimport.MaxDownload, "the wrapping key as you downloaded it")
+	if err != nil {
+		return err
+	}
+	key, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: req.GetName()})
+	if err != nil {
+		return err
+	}
+	plan, err := cloudimport.Prepare(cloudimport.Request{
+		Cloud: fsm.Cloud(req.GetCloud()), Key: req.GetName(), Algorithm: hsm.Algorithm(key.GetKey().GetAlgorithm()), Download: download,
+		Destination: req.GetDestination(), Form: form, Now: e.Look().Now,
+	})
+	if err != nil {
+		return err
+	}
+	files, err := x.files(plan)
+	if err != nil {
+		return err
+	}
+	for _, assumption := range plan.Assumptions() {
+		e.Say("note: %s", assumption)
+	}
+	req.Recipient, req.Form, req.Destination = plan.Recipient.PublicKey(), string(plan.Recipient.Form()), plan.Destination
+	if err := compared(e, cmd.Context(), req.GetRecipient(), x.to, x.fingerprint); err != nil {
+		return err
+	}
+	reply, err := c.ExportKey(cmd.Context(), req)
+	if err != nil {
+		return err
+	}
+	return x.deliverForCloud(plan, files, reply)
+}
+
+// files names the files of the import command, and checks those that are to be written.
+func (x *export) files(plan cloudimport.Plan) (cloudimport.Files, error) {
+	if x.out == cli.StandardStream {
+		return cloudimport.Files{}, cli.BadArgument("the cloud's import command reads a file, so --for cannot write to stdout", "--out FILE")
+	}
+	files := cloudimport.Files{Wrapped: x.out, Token: filepath.Join(filepath.Dir(x.to), "ImportToken.bin")} // as in AWS's zip file
+	outputs := []string{x.out}
+	if len(plan.Token) > 0 {
+		files.Token = x.out + ".token"
+		outputs = append(outputs, files.Token)
+	}
+	for _, path := range outputs {
+		if dir, err := os.Stat(filepath.Dir(path)); err != nil || !dir.IsDir() {
+			return files, cli.BadArgument(fmt.Sprintf("%s cannot be written: there is no directory %s", path, filepath.Dir(path)), "")
+		}
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			return files, cli.NotWritten(path, wholefile.ErrDirectory)
+		}
+		if err := cli.SpareInput(x.env, x.to, path, "wrapped key", ".wrapped"); err != nil {
+			return files, err
+		}
+		if err := cli.MayReplace(path); err != nil {
+			return files, err
+		}
+	}
+	return files, nil
+}
+
+func (x *export) deliverForCloud(plan cloudimport.Plan, files cloudimport.Files, reply *vaultpb.ExportKeyReply) error {
+	e := x.env
+	file, err := plan.File(reply.GetWrapped(), "Conclave; node "+reply.GetNode())
+	if err != nil {
+		return err
+	}
+	if err := e.WriteOutput(files.Wrapped, file); err != nil {
+		return err
+	}
+	command := cli.ShellLine(plan.Command(files))
+	result := cli.Message(reply.ProtoReflect()).Without("wrapped").With("import_command", command)
+	if len(plan.Token) > 0 {
+		if err := e.WriteOutput(files.Token, plan.Token); err != nil {
+			return err
+		}
+		result = result.With("import_token", files.Token)
+	}
+	if reply.GetCloud() == "" {
+		e.Say("warning: the node is of release 0.3 or earlier, and has recorded the wrapping key's fingerprint but not the destination")
+	}
+	for _, warning := range plan.Warnings() {
+		e.Say("warning: %s", warning)
+	}
+	if err := written(e, result, int64(len(file)), files.Wrapped); err != nil || e.Structured() {
+		return err
+	}
+	e.Say("import it with:")
+	return e.WriteText(command + "\n")
+}

@@ -1,0 +1,86 @@
+package vault_test
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/big"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/keyuse"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity/members"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
+)
+
+func (w cluster) recipientIn(form hsm.Form, public *rsa.PublicKey) hsm.Recipient {
+	w.t.Helper()
+	spki, err := x509.MarshalPKIXPublicKey(public)
+	w.must(err)
+	to, err := hsm.ParseRecipient(spki, form)
+	w.must(err)
+	return to
+}
+
+// lacksForm is a device that exports, but not in the form that it is asked for.
+type lacksForm struct{ keyuse.Port }
+
+func (lacksForm) Export(context.Context, hsm.WrappedKey, hsm.Recipient) ([]byte, error) {
+	return nil, fmt.Errorf("%w: the device has OAEP only with SHA-1", hsm.ErrUnsupported)
+}
+
+func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
+	w := cluster{vaulttest.Found(t), t}
+	w.Alter = func(c *vault.Config) { c.Keys = guard.KeysOf(lacksForm{c.Token.(keyuse.Port)}) }
+	device := w.Join("n2")
+	w.Join("n3")
+	w.Genesis()
+	w.Unseal()
+	w.createExportable(device, "pan", hsm.HMACSHA256)
+	private, err := rsa.GenerateKey(rand.Reader, 3072)
+	w.must(err)
+	export := vault.Export{Name: "pan", Recipient: w.recipientIn(hsm.FormOAEP, &private.PublicKey), Cloud: fsm.CloudAWS, Destination: "a"}
+	id := vaulttest.Request()
+	out, err := device.Keys.Export(t.Context(), w.Admin, id, export)
+	w.must(err)
+	secret, err := rsa.DecryptOAEP(sha256.New(), nil, private, out.Wrapped, nil)
+	w.must(err)
+	w.wantSecret(device, "pan", 1, secret)
+
+	export.Destination = "b"
+	if out, err := device.Keys.Export(t.Context(), w.Admin, id, export); err == nil || out.Wrapped != nil {
+		t.Errorf("one request id serves two destinations: %v", err)
+	}
+	_, err = device.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
+	w.must(err)
+	_, err = device.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
+	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "OAEP only with SHA-1") {
+		t.Errorf("no node has the form: %v", err)
+	}
+	// Only the log entry uses up an approval.
+	if logged := w.logged("key.export", ""); len(logged) != 1 || !strings.HasSuffix(logged[0].Detail, "cloud=aws destination=a") {
+		t.Errorf("logged %+v", logged)
+	}
+}
+
+// An older node that is asked to export would ignore the form, and wrap in another one.
+func TestTheCloudsFormsNeedLevel3(t *testing.T) {
+	w := cluster{vaulttest.StartAtLevel(t, 2, "n1"), t}
+	n := w.Node("n1")
+	w.createExportable(n, "pan", hsm.HMACSHA256)
+	public := &rsa.PublicKey{N: new(big.Int).SetBit(big.NewInt(1), 3071, 1), E: 65537}
+	for form, refused := range map[hsm.Form]bool{hsm.FormRSA: false, hsm.FormRSASHA1: true, hsm.FormOAEP: true} {
+		_, err := n.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), vault.Export{Name: "pan", Recipient: w.recipientIn(form, public)})
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "needs feature level 3") {
+			t.Errorf("%s: %v", form, err)
+		}
+	}
+}
