@@ -12,12 +12,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/smallstep/certificates/acme"
 	"github.com/smallstep/certificates/cas/apiv1"
 	"go.step.sm/crypto/pemutil"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/transport/client"
@@ -27,11 +30,21 @@ import (
 
 // remote is an authority of the cluster with one of its templates, as the library wants one. The library gives its calls no context, so the client's timeout bounds them.
 type remote struct {
-	client   *client.Client
+	client   cluster
 	name     string
 	template *vaultpb.Template // as it was at the start
 	root     *x509.Certificate
 	log      *slog.Logger
+
+	commonName bool // whether certificates get one
+}
+
+// cluster is what the server calls once it has started.
+type cluster interface {
+	IssueX509(context.Context, *vaultpb.IssueX509Request, ...grpc.CallOption) (*vaultpb.IssuedReply, error)
+	RevokeIssued(context.Context, *vaultpb.RevokeIssuedRequest, ...grpc.CallOption) (*vaultpb.IssuedReply, error)
+	GetSelf(context.Context, *vaultpb.GetSelfRequest, ...grpc.CallOption) (*vaultpb.GetSelfReply, error)
+	RenewToken(context.Context, *vaultpb.RenewTokenRequest, ...grpc.CallOption) (*vaultpb.TokenReply, error)
 }
 
 func findAuthority(ctx context.Context, c *client.Client, s settings, log *slog.Logger) (*remote, error) {
@@ -46,7 +59,7 @@ func findAuthority(ctx context.Context, c *client.Client, s settings, log *slog.
 	for _, t := range reply.GetIssuer().GetTemplates() {
 		if t.GetName() == s.template {
 			parsed, err := pemutil.ParseCertificate(root.GetBody())
-			return &remote{client: c, name: s.authority, template: t, root: parsed, log: log}, err
+			return &remote{client: c, name: s.authority, template: t, root: parsed, log: log, commonName: s.commonName}, err
 		}
 	}
 	return nil, fmt.Errorf("%s has no template %q; see: conclave ca show %[1]s", s.authority, s.template)
@@ -57,8 +70,11 @@ func (r *remote) issue(ctx context.Context, csr []byte, names []string, life *du
 	if len(names) == 0 { // the cluster would take those of the request, which nobody has checked
 		return nil, errors.New("the order has no host")
 	}
+	// The template's own lifetime yields to the limit of the CA's class. A lifetime that an order asks for is exact, or is refused.
+	shorten := life == nil || life.AsDuration() == r.template.GetLife().AsDuration()
 	reply, err := r.client.IssueX509(ctx, &vaultpb.IssueX509Request{
-		Name: r.name, Template: r.template.GetName(), Csr: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), Names: names, Life: life, Shorten: true,
+		Name: r.name, Template: r.template.GetName(), Names: names, Life: life, Shorten: shorten,
+		Csr: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
 	})
 	if err != nil {
 		return nil, err
@@ -83,11 +99,31 @@ func (r *remote) CreateCertificate(asked *apiv1.CreateCertificateRequest) (*apiv
 	for _, ip := range asked.Template.IPAddresses {
 		names = append(names, "ip:"+ip.String())
 	}
+	if r.commonName {
+		names = withCommonName(names, asked.CSR.Subject.CommonName)
+	}
 	chain, err := r.issue(context.Background(), asked.CSR.Raw, names, durationpb.New(asked.Lifetime))
 	if err != nil {
 		return nil, r.problem(err)
 	}
 	return &apiv1.CreateCertificateResponse{Certificate: chain[0], CertificateChain: chain[1:]}, nil
+}
+
+// maxCommonName is ub-common-name of RFC 5280.
+const maxCommonName = 64
+
+// withCommonName adds one of the validated names as the common name: the one that the CSR asks for, or else the first that fits.
+func withCommonName(names []string, wanted string) []string {
+	var fitting []string
+	for _, name := range names {
+		if _, host, _ := strings.Cut(name, ":"); len(host) <= maxCommonName {
+			fitting = append(fitting, host)
+		}
+	}
+	if len(fitting) == 0 {
+		return names
+	}
+	return append(names, "cn:"+fitting[max(0, slices.Index(fitting, strings.ToLower(wanted)))])
 }
 
 // RenewCertificate implements apiv1.CertificateAuthorityService. ACME renews by a new order.

@@ -1,4 +1,4 @@
-// Command conclave-acme is an ACME server (RFC 8555) for one template of an authority in Conclave. It checks names by http-01.
+// Command conclave-acme is an ACME server (RFC 8555) for one template of an authority in Conclave.
 //
 // The protocol is that of step-ca's library. The program is a client of the cluster, with an identity of its own, so no node connects to a host that a stranger names.
 // It is a module of its own, so that the library's dependencies are not the vault's. DESIGN.md has the reasons, the manual's page acme the use.
@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/smallstep/certificates/acme"
+	"github.com/smallstep/certificates/authority/provisioner"
 	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
 
@@ -32,16 +34,35 @@ const (
 	writeTimeout   = time.Minute
 )
 
-type settings struct{ authority, template, name, listen, file string }
+type settings struct {
+	authority, template, name, listen, file string
+
+	challenges []provisioner.ACMEChallenge
+	keys       bindingKeys
+	commonName bool
+}
 
 func main() {
-	var s settings
+	s := settings{challenges: []provisioner.ACMEChallenge{provisioner.HTTP_01}}
 	flags := flag.NewFlagSet("conclave-acme", flag.ExitOnError) // the default set has the flags of a library's logger
 	flags.StringVar(&s.authority, "authority", "", "`name` of the CA")
 	flags.StringVar(&s.template, "template", "", "`name` of the CA's certificate template")
 	flags.StringVar(&s.name, "name", "", "`host` by which clients reach this server; the template must allow it")
 	flags.StringVar(&s.listen, "listen", ":443", "`address` to listen on")
 	flags.StringVar(&s.file, "file", "", "`file` for accounts and orders")
+	flags.BoolVar(&s.commonName, "common-name", false, "repeat one of each certificate's names as its common name")
+	flags.Func("challenges", "`list` of the challenges to offer: http-01 (the default), dns-01, tls-alpn-01", func(list string) (err error) {
+		s.challenges, err = parseChallenges(list)
+		return err
+	})
+	flags.Func("eab-keys", "require external account binding, with the keys in this `file`", func(path string) (err error) {
+		s.keys, err = readBindingKeys(path)
+		return err
+	})
+	flags.Func("resolver", "IP `address` of the DNS server to use instead of the system's", func(address string) (err error) {
+		net.DefaultResolver, err = parseResolver(address) // the library's dialer cannot be given another one
+		return err
+	})
 	_ = flags.Parse(os.Args[1:]) // it exits
 	if s.authority == "" || s.template == "" || s.name == "" || s.file == "" || flags.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "conclave-acme: give --authority, --template, --name and --file; see: conclave help acme")
@@ -65,7 +86,7 @@ func run(ctx context.Context, s settings, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	handler, closeFile, err := newHandler(ca, s)
+	handler, closeFile, err := newHandler(ca, s, acme.NewClient())
 	if err != nil {
 		return err
 	}

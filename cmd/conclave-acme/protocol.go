@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"regexp"
@@ -23,18 +24,20 @@ import (
 	"github.com/smallstep/certificates/db"
 	"github.com/smallstep/nosql"
 	"golang.org/x/time/rate"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // prefix is the first part of every path. The second is the template's name.
 const prefix = "acme"
 
 // newHandler puts the library together. Of step-ca's API only ACME is routed.
-func newHandler(ca *remote, s settings) (_ http.Handler, closeFile func(), err error) {
+func newHandler(ca *remote, s settings, hosts acme.Client) (_ http.Handler, closeFile func(), err error) {
 	life := ca.template.GetLife().AsDuration()
 	step, err := authority.NewEmbedded(authority.WithConfig(&config.Config{
 		DB: &db.Config{Type: nosql.BBoltDriver, DataSource: s.file},
-		AuthorityConfig: &config.AuthConfig{Provisioners: provisioner.List{&provisioner.ACME{
-			Type: "ACME", Name: s.template, Challenges: []provisioner.ACMEChallenge{provisioner.HTTP_01},
+		AuthorityConfig: &config.AuthConfig{Backdate: &provisioner.Duration{Duration: backdate}, Provisioners: provisioner.List{&provisioner.ACME{
+			Type: "ACME", Name: s.template, Challenges: s.challenges, RequireEAB: s.keys != nil,
 			Claims: &provisioner.Claims{
 				MinTLSDur: &provisioner.Duration{Duration: min(life, time.Minute)}, DefaultTLSDur: &provisioner.Duration{Duration: life}, MaxTLSDur: &provisioner.Duration{Duration: ca.template.GetMaxLife().AsDuration()},
 			},
@@ -44,16 +47,16 @@ func newHandler(ca *remote, s settings) (_ http.Handler, closeFile func(), err e
 		return nil, nil, fmt.Errorf("opening %s, which only one server can use at a time: %w", s.file, err)
 	}
 	closeFile = func() { _ = step.Shutdown() } // every write was synced
-	file, err := store.New(step.GetDatabase().(nosql.DB))
+	kept, err := newRecords(step.GetDatabase().(nosql.DB), ca.template, s.keys, ca.log)
 	if err != nil {
 		closeFile()
 		return nil, nil, fmt.Errorf("preparing %s: %w", s.file, err)
 	}
-	kept, checker, links, routes := newRecords(file, ca.template.GetNames()), acme.NewClient(), acme.NewLinker(s.name, prefix), chi.NewRouter()
+	checker, links, routes := validator{hosts}, acme.NewLinker(s.name, prefix), chi.NewRouter()
 	routes.Route("/"+prefix, func(r chi.Router) { api.Route(r) })
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return observe(ca.log, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		routes.ServeHTTP(w, r.WithContext(acme.NewContext(authority.NewContext(r.Context(), step), kept, checker, links, nil)))
-	}), closeFile, nil
+	})), closeFile, nil
 }
 
 // What strangers can have the server keep. A client whose nonce was forgotten is told so, and tries again (RFC 8555 §6.5).
@@ -69,16 +72,31 @@ const (
 // records is the library's file, with limits.
 type records struct {
 	acme.DB
-	patterns []string
+	file     nosql.DB // for our own tables
+	template *vaultpb.Template
+	keys     bindingKeys
+	log      *slog.Logger
 	nonces   *lru.Cache[acme.Nonce, struct{}]
 	pace     *rate.Limiter
 	hosts    *lru.Cache[string, *rate.Limiter] // of certificates
 }
 
-func newRecords(file acme.DB, patterns []string) *records {
+func newRecords(file nosql.DB, template *vaultpb.Template, keys bindingKeys, log *slog.Logger) (*records, error) {
+	library, err := store.New(file)
+	if err != nil {
+		return nil, err
+	}
+	for _, table := range [][]byte{bindingsTable, datesTable} {
+		if err := file.CreateTable(table); err != nil {
+			return nil, err
+		}
+	}
 	nonces, _ := lru.New[acme.Nonce, struct{}](maxNonces) // it refuses only a size below 1
 	hosts, _ := lru.New[string, *rate.Limiter](maxHosts)
-	return &records{hosts: hosts, DB: file, patterns: patterns, nonces: nonces, pace: rate.NewLimiter(recordsEachSecond, recordsAtOnce)}
+	return &records{
+		DB: library, file: file, template: template, keys: keys, log: log,
+		hosts: hosts, nonces: nonces, pace: rate.NewLimiter(recordsEachSecond, recordsAtOnce),
+	}, nil
 }
 
 // CreateNonce implements acme.DB. The file would keep every nonce that nobody uses, for ever.
@@ -108,16 +126,8 @@ func (r *records) CreateAccount(ctx context.Context, a *acme.Account) error {
 	return r.DB.CreateAccount(ctx, a)
 }
 
-// CreateChallenge implements acme.DB. Without a challenge the server does not connect to a host.
-func (r *records) CreateChallenge(ctx context.Context, c *acme.Challenge) error {
-	if !slices.ContainsFunc(r.patterns, func(pattern string) bool { return within(pattern, c.Value) }) {
-		return acme.NewDetailedError(acme.ErrorRejectedIdentifierType, "the template does not allow %.253q", c.Value)
-	}
-	if had, has := r.hosts.Get(strings.ToLower(c.Value)); has && had.Tokens() < 1 || !r.pace.Allow() {
-		return tooMany()
-	}
-	return r.DB.CreateChallenge(ctx, c)
-}
+// CreateChallenge implements acme.DB. CreateAuthorization stores the challenges, because only it knows whether the name is a wildcard.
+func (r *records) CreateChallenge(context.Context, *acme.Challenge) error { return nil }
 
 // CreateCertificate implements acme.DB. Only certificates count against a host, or a stranger's orders could lock it out.
 func (r *records) CreateCertificate(ctx context.Context, c *acme.Certificate) error {
@@ -134,17 +144,34 @@ func (r *records) CreateCertificate(ctx context.Context, c *acme.Certificate) er
 	return r.DB.CreateCertificate(ctx, c)
 }
 
-// CreateAuthorization implements acme.DB.
+// CreateAuthorization implements acme.DB. Without an authorization the server does not connect to a host.
 func (r *records) CreateAuthorization(ctx context.Context, a *acme.Authorization) error {
-	if len(a.Challenges) == 0 {
+	name := a.Identifier.Value
+	if a.Wildcard {
+		name = "*." + name
+	}
+	switch {
+	case !slices.ContainsFunc(r.template.GetNames(), func(pattern string) bool { return within(pattern, name) }):
+		return acme.NewDetailedError(acme.ErrorRejectedIdentifierType, "the template does not allow %.253q", name)
+	case a.Wildcard && !r.template.GetWildcards():
+		return acme.NewDetailedError(acme.ErrorRejectedIdentifierType, "the template does not allow wildcards such as %.253q", name)
+	case len(a.Challenges) == 0:
 		return acme.NewDetailedError(acme.ErrorRejectedIdentifierType,
-			"only http-01 is offered, which validates a single host and cannot validate a wildcard")
+			"the server's --challenges cannot validate %.253q: a wildcard needs dns-01, and an IP address http-01 or tls-alpn-01", name)
+	}
+	if had, has := r.hosts.Get(strings.ToLower(name)); has && had.Tokens() < 1 || !r.pace.Allow() {
+		return tooMany()
+	}
+	for _, c := range a.Challenges {
+		if err := r.DB.CreateChallenge(ctx, c); err != nil {
+			return err
+		}
 	}
 	return r.DB.CreateAuthorization(ctx, a)
 }
 
 // hostName has a letter at the beginning of its last part, so no resolver reads it as an address.
-var hostName = regexp.MustCompile(`^([a-z0-9-]+\.)*[a-z][a-z0-9-]*$`)
+var hostName = regexp.MustCompile(`^(\*\.)?([a-z0-9-]+\.)*[a-z][a-z0-9-]*$`)
 
 // within reports whether a host is in the network of a pattern, or ends as the pattern does. That is coarser than the cluster's rule, which decides about the certificate.
 func within(pattern, host string) bool {

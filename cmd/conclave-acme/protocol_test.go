@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/x509"
 	"errors"
+	"log/slog"
 	"math/big"
 	"path/filepath"
 	"strings"
@@ -11,8 +12,9 @@ import (
 	"time"
 
 	"github.com/smallstep/certificates/acme"
-	store "github.com/smallstep/certificates/acme/db/nosql"
 	"github.com/smallstep/nosql"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 func open(t *testing.T, patterns ...string) *records {
@@ -22,11 +24,15 @@ func open(t *testing.T, patterns ...string) *records {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = bolt.Close() })
-	file, err := store.New(bolt)
+	r, err := newRecords(bolt, &vaultpb.Template{Names: patterns}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newRecords(file, patterns)
+	return r
+}
+
+func authorize(t *testing.T, r *records, host string) error {
+	return r.CreateAuthorization(t.Context(), &acme.Authorization{Identifier: acme.Identifier{Value: host}, Challenges: []*acme.Challenge{{}}})
 }
 
 func isProblem(err error, name string) bool {
@@ -41,7 +47,7 @@ func TestOnlyHostsOfTheTemplateAreCalled(t *testing.T) {
 		"example.com": false, "badexample.com": false, "www.example.org": false, "example.net": false, "127.0.0.1": false, "": false,
 		"evil.test/.example.com": false, "evil.test:22#.example.com": false, "x@www.example.com": false,
 	} {
-		if err := r.CreateChallenge(t.Context(), &acme.Challenge{Value: host}); called && err != nil || !called && !isProblem(err, "rejectedIdentifier") {
+		if err := authorize(t, r, host); called && err != nil || !called && !isProblem(err, "rejectedIdentifier") {
 			t.Errorf("%q: %v", host, err)
 		}
 	}
@@ -59,13 +65,13 @@ func TestRecordsAreMadeAtAPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, "dns:example.com")
 		r.pace.ReserveN(time.Now(), recordsAtOnce)
-		for _, err := range []error{r.CreateAccount(t.Context(), &acme.Account{}), r.CreateChallenge(t.Context(), &acme.Challenge{Value: "example.com"})} {
+		for _, err := range []error{r.CreateAccount(t.Context(), &acme.Account{}), authorize(t, r, "example.com")} {
 			if !isProblem(err, "rateLimited") {
 				t.Error(err)
 			}
 		}
 		time.Sleep(time.Second) // of the bubble's clock
-		if err := r.CreateChallenge(t.Context(), &acme.Challenge{Value: "example.com"}); err != nil {
+		if err := authorize(t, r, "example.com"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -78,7 +84,7 @@ func TestOneHostDoesNotUseUpTheCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	own, other := r.CreateChallenge(t.Context(), &acme.Challenge{Value: "A.example.com"}), r.CreateChallenge(t.Context(), &acme.Challenge{Value: "b.example.com"})
+	own, other := authorize(t, r, "A.example.com"), authorize(t, r, "b.example.com")
 	if !isProblem(own, "rateLimited") || other != nil {
 		t.Error(own, other)
 	}
