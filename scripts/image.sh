@@ -26,14 +26,15 @@ engine=$(docker version --format '{{.Server.Os}}/{{.Server.Arch}}') || {
 context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
 
-build() { GOOS=$1 GOARCH=$2 ./scripts/build.sh "$3"; }
+build() { GOOS=$1 GOARCH=$2 ./scripts/build.sh "${@:3}"; }
 
 revision=$(git rev-parse HEAD 2>/dev/null || echo unknown)
 committed=$(git log -1 --format=%ct 2>/dev/null || echo 0)
 install -d -m 0755 "$context/rootfs" "$context/rootfs/var" "$context/rootfs/var/lib"
 install -d -m 1777 "$context/rootfs/var/lib/conclave"
 build "${engine%/*}" "${engine#*/}" "$context/rootfs/conclave"
-chmod 0755 "$context/rootfs/conclave"
+build "${engine%/*}" "${engine#*/}" "$context/rootfs/conclave-acme" conclave-acme
+chmod 0755 "$context"/rootfs/conclave{,-acme}
 # A fixed time: the same program makes the same layer.
 find "$context/rootfs" -exec touch -h -d "@$committed" {} +
 cp Dockerfile .dockerignore "$context"

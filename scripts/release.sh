@@ -78,13 +78,19 @@ pack_zip() {
 if [ -z "$trial" ] || [ -n "${CONCLAVE_VULNDB:-}" ]; then
   say "known vulnerabilities"
   go build -modfile=scripts/tools/govulncheck/go.mod -o "$work/govulncheck" golang.org/x/vuln/cmd/govulncheck
-  CGO_ENABLED=1 go build -o "$work/symbols" ./cmd/conclave # in a program without symbols, all that its modules have would count
-  code=0
-  "$work/govulncheck" -mode=binary -show=verbose ${CONCLAVE_VULNDB:+-db="$CONCLAVE_VULNDB"} "$work/symbols" >"$work/report" || code=$?
-  [ "$code" -eq 0 ] || cat "$work/report" >&2
-  found=$(sed -n '/^=== Package Results/q; s/^Vulnerability #[0-9]*: //p' "$work/report")
-  # Exit code 3 means findings. After any other failure the report may be incomplete.
-  [[ $code == 0 || ($code == 3 && -n $found) ]] || die "govulncheck failed; where vuln.go.dev cannot be reached, name a copy of it in CONCLAVE_VULNDB"
+  found=
+  for program in conclave conclave-acme; do
+    # In a program without symbols, all that its modules have would count.
+    CGO_ENABLED=$([ $program = conclave ] && echo 1 || echo 0) go build -C "cmd/$program" -o "$work/symbols" .
+    code=0
+    "$work/govulncheck" -mode=binary -show=verbose ${CONCLAVE_VULNDB:+-db="$CONCLAVE_VULNDB"} "$work/symbols" >"$work/one" || code=$?
+    [ "$code" -eq 0 ] || cat "$work/one" >&2
+    ids=$(sed -n '/^=== Package Results/q; s/^Vulnerability #[0-9]*: //p' "$work/one")
+    # Exit code 3 means findings. After any other failure the report may be incomplete.
+    [[ $code == 0 || ($code == 3 && -n $ids) ]] || die "govulncheck failed; where vuln.go.dev cannot be reached, name a copy of it in CONCLAVE_VULNDB"
+    found+=${ids:+ $ids}
+    { echo "Program: $program"; cat "$work/one"; echo; } >>"$work/report"
+  done
   for id in $found; do
     [[ ${CONCLAVE_VULNREASON:-} == *"$id"* ]] || die "the program contains $id: raise what has it in go.mod, or say in CONCLAVE_VULNREASON why $id does no harm"
   done
@@ -134,7 +140,8 @@ if wanted deb; then
   root=$work/deb
   install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
   CGO_ENABLED=1 ./scripts/build.sh "$root/usr/bin/conclave"
-  install -m 0644 scripts/package/conclave.service "$root/usr/lib/systemd/system/conclave.service"
+  CGO_ENABLED=0 ./scripts/build.sh "$root/usr/bin/conclave-acme" conclave-acme
+  install -m 0644 scripts/package/conclave{,-acme}.service "$root/usr/lib/systemd/system"
   install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
   install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
   install -m 0644 scripts/package/README.md SECURITY.md scripts/package/node.yaml "$work/docs/commands.md" "$root/usr/share/doc/conclave"
@@ -167,9 +174,14 @@ fi
 
 if wanted sbom; then
   say "SBOM (CycloneDX)"
-  go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main cmd/conclave -output "$work/sbom.json" . 2>"$work/sbom.log" ||
-    { cat "$work/sbom.log" >&2; exit 1; }
-  sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/conclave_${version}.sbom.json"
+  # sbom PROGRAM MODULE PACKAGE
+  sbom() {
+    go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main "$3" -output "$work/sbom.json" "$2" 2>"$work/sbom.log" ||
+      { cat "$work/sbom.log" >&2; exit 1; }
+    sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/$1_${version}.sbom.json"
+  }
+  sbom conclave . cmd/conclave
+  sbom conclave-acme cmd/conclave-acme .
 fi
 
 (cd "$out" && sha256sum -- * >SHA256SUMS)

@@ -64,7 +64,8 @@ LC_ALL=C sort -k 2 "$dir/sums" | diff "$a/dist/SHA256SUMS" - || die "the same co
 
 cd "$a/dist"
 grep -qx "$CONCLAVE_VULNREASON" vulnerabilities.txt
-grep -q 'Found in: go.etcd.io/bbolt' vulnerabilities.txt || die "the vulnerability report is incomplete"
+grep -qx 'Program: conclave-acme' vulnerabilities.txt && [ "$(grep -c 'Found in: go.etcd.io/bbolt' vulnerabilities.txt)" -eq 2 ] ||
+  die "the vulnerability report is incomplete"
 
 # holds FILE...: the list on standard input has these, and besides them folders and the commands' manual pages only.
 holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z0-9-]*[.]1[.]gz$' | sort) || die "an archive holds other files than it should"; }
@@ -91,15 +92,20 @@ for kind in "${clients[@]}"; do
 done
 deb=./conclave_${version}_$(dpkg --print-architecture).deb
 [ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"
-dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave,lib/{systemd/system/conclave.service,{sysusers,tmpfiles}.d/conclave.conf}} \
+dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave{,-acme},lib/{systemd/system/conclave{,-acme}.service,{sysusers,tmpfiles}.d/conclave.conf}} \
   ./usr/share/{conclave/{alerts.yml,dashboard.json},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{README.md,SECURITY.md,commands.md,copyright,node.yaml}}
 dpkg-deb -x "$deb" "$dir/deb"
 [ -z "$(find "$dir/deb" ! -perm -a=r)" ] || die "the Debian package has files that only root can read"
 
+# The ACME server accepts its unit's options, and then stops for lack of a cluster.
+read -ra start < <(sed -n 's/^ExecStart=//; T; s/ $OPTIONS//p' "$dir/deb/usr/lib/systemd/system/conclave-acme.service")
+env -i "$dir/deb${start[0]}" "${start[@]:1}" --authority a --template t --name localhost 2>"$dir/log" || true
+grep -q CONCLAVE_ADDR "$dir/log" || die "conclave-acme does not start as its unit says: $(cat "$dir/log")"
+
 # The package's README refers only to what is installed.
 readme=$dir/deb/usr/share/doc/conclave/README.md
 if grep -E 'go (build|install)|git clone|\]\(' "$readme"; then die "the package's README needs a checkout"; fi
-grep -oE '/usr/[A-Za-z/.]+' "$readme" | while read -r path; do
+grep -oE '/usr/[A-Za-z/.-]+' "$readme" | while read -r path; do
   [ -e "$dir/deb$path" ] || die "the package's README names $path, which it lacks"
 done
 grep -oE 'conclave help [a-z-]+' "$readme" | while read -r _ _ topic; do

@@ -223,7 +223,7 @@ part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/
   covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
 
 part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
-  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/'
+  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/ cmd/conclave-acme/go\.'
 part_release() {
   ./scripts/packages.sh install zip unzip
   ./scripts/package/test.sh
@@ -254,7 +254,7 @@ part_compose() {
   gotest -count=1 -v ./cmd/e2e/compose/... 2>&1 | tee "$log" && grep -q '^--- PASS: TestContainers ' "$log" ||
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
-ahead_compose() { ./scripts/build.sh /dev/null; }
+ahead_compose() { ./scripts/build.sh /dev/null; ./scripts/build.sh /dev/null conclave-acme; }
 
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
 part portable "the program without cgo, and the erasing of temporaries" slice=8 lane=back covers='hsm/'

@@ -168,23 +168,25 @@ func untar(t *testing.T, r io.Reader) map[string][]byte {
 	}
 }
 
-// fromScratch demands that the image is one program that needs no other file, and runs as nobody.
+// fromScratch demands that the image has two programs that need no other file, and runs as nobody.
 func (c *containers) fromScratch(t *testing.T) {
 	t.Helper()
 	files := c.layers(t)
-	if len(files) != 1 || files["conclave"] == nil {
-		t.Fatalf("the image has %d files; conclave alone belongs there", len(files))
+	if len(files) != 2 || files["conclave"] == nil || files["conclave-acme"] == nil {
+		t.Fatalf("the image has %d files; only conclave and conclave-acme belong there", len(files))
 	}
-	program, err := elf.NewFile(bytes.NewReader(files["conclave"]))
-	if err != nil {
-		t.Fatal(err)
-	}
-	libraries, err := program.ImportedLibraries()
-	if err != nil || len(libraries) != 0 {
-		t.Errorf("the program needs %q, %v", libraries, err)
-	}
-	if slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
-		t.Error("the program needs a dynamic linker")
+	for name, file := range files {
+		program, err := elf.NewFile(bytes.NewReader(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		libraries, err := program.ImportedLibraries()
+		if err != nil || len(libraries) != 0 {
+			t.Errorf("%s needs %q, %v", name, libraries, err)
+		}
+		if slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
+			t.Errorf("%s needs a dynamic linker", name)
+		}
 	}
 	var images []struct {
 		Config struct {
