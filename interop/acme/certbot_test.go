@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,10 +22,7 @@ func says(t *testing.T, got, want string) {
 // TestCertbot plays the page. A proxy stands for the network: in it, port 80 of one name is certbot's, and every other name is somebody else's.
 func TestCertbot(t *testing.T) {
 	c, port, challenges := rig.Start(t), fmt.Sprint(rig.Port(t)), fmt.Sprint(rig.Port(t))
-	program := filepath.Join(rig.Root(), ".cache", "interop", "conclave-acme")
-	if out, err := exec.Command("go", "build", "-C", filepath.Join(rig.Root(), "cmd", "conclave-acme"), "-o", program).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	build(t)
 	var others atomic.Int32
 	toCertbot := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Host = "127.0.0.1:" + challenges }}
 	network := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -75,12 +70,7 @@ func TestCertbot(t *testing.T) {
 	if others.Load() != 0 {
 		t.Error("the server has called a host that the template does not allow")
 	}
-	thief := c.Background(t, "exec "+ask+"payroll.int.example.com") // it would wait a minute and a half
-	rig.Eventually(t, "the challenge to fail", func() error {
-		_, err := c.Try(`grep -q '"status": *"invalid"' le/letsencrypt.log`)
-		return err
-	})
-	thief.Stop()
+	says(t, c.Refuses(t, ask+"payroll.int.example.com"), "does not have the value that this challenge expects")
 	if all := c.Run(t, "conclave ca certificates pki/hosts -o json"); others.Load() == 0 || strings.Contains(all, "payroll") {
 		t.Errorf("after %d calls of somebody else's host: %s", others.Load(), all)
 	}
@@ -88,6 +78,9 @@ func TestCertbot(t *testing.T) {
 	server.Stop() // the account outlasts it
 	server = start()
 	page.Next("revoke")
+	for page.Peek() != "" { // TestDehydratedLegoAndCaddy runs these
+		page.Take("")
+	}
 	says(t, c.Run(t, "conclave ca certificates pki/hosts --revoked -o json"), "key-compromise")
 	says(t, c.Refuses(t, `conclave ca crl pki/hosts --out crl.pem; at=le/live/wiki.int.example.com
 		openssl verify -CAfile root.pem -untrusted $at/chain.pem -CRLfile crl.pem -crl_check $at/cert.pem`), "certificate revoked")

@@ -1,2 +1,2 @@
-// Package acme has the test of conclave-acme, with certbot.
+// Package acme has the tests of conclave-acme with certbot, dehydrated, lego and Caddy.
 package acme

@@ -26,6 +26,8 @@ glewlwyd_libraries='libconfig9:/usr/lib/*/libconfig.so.9 libhoel1.4:/usr/lib/*/l
 glewlwyd_libraries+=' libcbor0.8:/usr/lib/*/libcbor.so.0.8 liboath0:/usr/lib/*/liboath.so.0 libldap-2.5-0:/usr/lib/*/libldap-2.5.so.0'
 mariadb_libraries='libaio1:/usr/lib/*/libaio.so.1 liburing2:/usr/lib/*/liburing.so.2 libnuma1:/usr/lib/*/libnuma.so.1'
 mariadb_libraries+=' libcurl4:/usr/lib/*/libcurl.so.4 libedit2:/usr/lib/*/libedit.so.2 libncurses6:/usr/lib/*/libncurses.so.6'
+knot_libraries='libknot13:/usr/lib/*/libknot.so.13 libdnssec9:/usr/lib/*/libdnssec.so.9 libzscanner4:/usr/lib/*/libzscanner.so.4'
+knot_libraries+=' liburcu8:/usr/lib/*/liburcu.so.8 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
 mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
@@ -51,7 +53,10 @@ part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and
   install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
   covers="vault/system/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
 part certbot "certbot gets certificates from conclave-acme" slice=19 \
-  package=interop/acme pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
+  package=interop/acme tests="TestCertbot" pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
+part acme-clients "dehydrated, lego and Caddy renew by every challenge, although an ACME server restarts or is lost" slice=19 \
+  package=interop/acme tests="TestDehydratedLegoAndCaddy" pages="acme" covers="cmd/conclave-acme/ $issuer" \
+  install="iproute2:ip bsdextrautils:hexdump $knot_libraries" unpack="dehydrated lego caddy knot:knotd"
 part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" slice=20 \
   package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/identity/oidc/"
 part browser "the driver of Chromium finds the faults that are planted in pages" slice=21 \
