@@ -106,6 +106,9 @@ type Config struct {
 
 	// Key is this node: the members' states have its public half (Member.Key), and the cluster port proves it to whoever connects.
 	Key crypto.Signer
+	// HybridOnly reports whether new connections, in both directions, need a key exchange with ML-KEM. Otherwise, and if it is nil, such
+	// a key exchange is only preferred. It is called before the FSM has been restored too.
+	HybridOnly func() bool
 
 	// FSM is fed commands only: barriers, no-ops and configurations never reach it. If it is a raft.BatchingFSM it gets batches.
 	FSM raft.FSM

@@ -49,6 +49,8 @@ var (
 	ErrReplaced = fmt.Errorf("%w with the key that was expected", ErrPeer)
 	// ErrNotMember reports a peer whose certificate is good but which is not, or no longer, a member.
 	ErrNotMember = errors.New("cluster: peer is not a member")
+	// ErrClassical reports a peer that lacks a hybrid key exchange while Config.HybridOnly requires one.
+	ErrClassical = errors.New("cluster: feature level 3 requires a hybrid post-quantum TLS key exchange, such as X25519MLKEM768")
 )
 
 // RemoteError is what a handler on another node (or on this one, called by name) returned.

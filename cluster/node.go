@@ -83,7 +83,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", string(cfg.ID)),
-		identity: &identity{clusterID: cfg.ClusterID, cert: cert},
+		identity: &identity{clusterID: cfg.ClusterID, cert: cert, hybridOnly: cfg.HybridOnly},
 		futures:  newFutures(),
 		applied:  newSignal(), leadership: newSignal(), stopped: make(chan struct{}), asking: make(chan struct{}, 1),
 	}

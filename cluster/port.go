@@ -152,7 +152,7 @@ func (p *port) prove(ctx context.Context, tracked *trackedConn) (*peerConn, erro
 	defer cancel()
 	conn := tls.Server(tracked, p.config)
 	if err := handshake(within, conn); err != nil {
-		return nil, unfinished(within, err)
+		return nil, cmp.Or(tracked.doomed, unfinished(within, err))
 	}
 	return p.recognise(within, tracked, conn)
 }
@@ -342,6 +342,7 @@ type trackedConn struct {
 	host   string // where it comes from
 	lobby  *lobby.Lobby[*trackedConn]
 	member atomic.Bool // came from a member's host, as it has proved
+	doomed error       // why its handshake must fail, if its ClientHello shows that; only the goroutine of the handshake uses it
 
 	// Under port.mu:
 	number  uint64 // in the order of arrival

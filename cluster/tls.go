@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -35,6 +36,8 @@ const handshakeTimeout = 5 * time.Second
 type identity struct {
 	clusterID string
 	cert      *tls.Certificate
+
+	hybridOnly func() bool // Config.HybridOnly
 }
 
 // noEnd is RFC 5280's date of a certificate that has no end (§4.1.2.5): the state says how long a node is a member.
@@ -75,13 +78,16 @@ func (i *identity) server() *tls.Config {
 
 	outer := i.base()
 	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		chosen := mutual
+		if len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == protoJoin {
+			chosen = join
+		}
+		chosen, cause := i.limitKeyExchange(chosen, hello.SupportedCurves)
 		if t, ok := hello.Conn.(*trackedConn); ok {
 			t.offers(hello.SupportedProtos...)
+			t.doomed = cause
 		}
-		if len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == protoJoin {
-			return join, nil
-		}
-		return mutual, nil
+		return chosen, nil
 	}
 	return outer
 }
@@ -105,7 +111,7 @@ func (i *identity) client(proto string, want raft.ServerID) *tls.Config {
 		if err == nil && found != machineIn(want) {
 			err = fmt.Errorf("%w: expected %s, found %s with a key that is not the member's", ErrReplaced, nodeOf(want), id)
 		}
-		return err
+		return cmp.Or(err, i.checkKeyExchange(s.CurveID))
 	}
 	return c
 }

@@ -45,7 +45,7 @@ func Check(dir string) error {
 	if err := release.Check(nil, "its "+MembershipFile+" has data format", max(own.Format, spare.Format), Format); err != nil {
 		return newer(dir, err)
 	}
-	if level := recordedLevel(dir); level > fsm.FeatureLevel {
+	if level := RecordedLevel(dir); level > fsm.FeatureLevel {
 		evidence := fmt.Sprintf("it is at feature level %d, and this release understands up to %d", level, fsm.FeatureLevel)
 		return newer(dir, release.Newer(nil, evidence))
 	}
@@ -120,14 +120,14 @@ func checkLogs(dir string) (old bool, err error) {
 
 // RecordLevel durably notes the feature level that a node has applied, so that an older release refuses the directory before it opens it.
 func RecordLevel(dir string, level uint32) error {
-	if recordedLevel(dir) >= level { // a node that replays its log passes through earlier levels
+	if RecordedLevel(dir) >= level { // a node that replays its log passes through earlier levels
 		return nil
 	}
 	return wholefile.Replace(filepath.Join(dir, NotesDir, levelFile), store.WithSum(fmt.Append(nil, level)))
 }
 
-// recordedLevel returns 0 if no level is noted or the note is damaged.
-func recordedLevel(dir string) uint32 {
+// RecordedLevel returns 0 if no level is noted or the note is damaged.
+func RecordedLevel(dir string) uint32 {
 	level, err := strconv.ParseUint(string(readNote(dir, levelFile)), 10, 32)
 	if err != nil {
 		return 0

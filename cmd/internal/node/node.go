@@ -88,7 +88,7 @@ func Run(ctx context.Context, cfg config.Config, version string, log *slog.Logge
 	defer func() { n.tracer.Close(ctx) }() // last, so that a slow collector delays nothing else
 	defer n.close()
 	for _, step := range []func(context.Context) error{
-		n.openTraces, n.openToken, n.join, n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth,
+		n.enableHybridTLS, n.openTraces, n.openToken, n.join, n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -225,6 +225,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	}
 	cfg.IntroducedAt = n.membership.Index
 	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
+	cfg.HybridOnly = n.hybridOnly()
 	return cfg, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
@@ -133,6 +134,7 @@ func (s *Survivor) Ask(ctx context.Context) []Reply { return s.call(ctx, s.Self)
 
 // call calls every member but one.
 func (s *Survivor) call(ctx context.Context, but fsm.NodeID) []Reply {
+	harden.HybridTLS() // a running node that refused the handshake would be taken for a stopped one
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	state := s.State()

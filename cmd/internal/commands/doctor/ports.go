@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 )
 
 // Bounds of asking the network.
@@ -122,6 +123,7 @@ var errSeen = errors.New("seen")
 func showsKey(ctx context.Context, addr, protocol string, key []byte) bool {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
+	harden.HybridTLS()
 	shown := false
 	d := tls.Dialer{Config: &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
