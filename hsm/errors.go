@@ -12,6 +12,8 @@ var (
 	ErrTokenNewer = errors.New("hsm: a newer release of Conclave wrote the token: keep it, and upgrade this node (conclave help upgrade)")
 	// ErrTokenExists: a new token would overwrite an existing one.
 	ErrTokenExists = errors.New("hsm: a token exists here already")
+	// ErrNoSeed: Token.MakeSeed was never called on this token, or on the token that it is a copy of before the copy was made.
+	ErrNoSeed = errors.New("hsm: the token has no seed")
 
 	// ErrSealed: no master is open.
 	ErrSealed = errors.New("hsm: the token is sealed")

@@ -30,6 +30,17 @@ type Token interface {
 	// Storage is the key under which the node's disk is sealed. It works while the token is sealed.
 	Storage() Storage
 
+	// MakeSeed durably gives the token its seed: a random 256-bit key that never leaves the token, and owes nothing to a curve key.
+	// It does nothing if there is one. original records that the token has not sealed any log yet. A token has no seed until this
+	// call, because release 0.3 cannot open a keystore that holds one. The three seed methods work while sealed.
+	MakeSeed(original bool) error
+
+	// FromSeed returns the 32 bytes of HMAC-SHA-256 of label under the seed. The caller wipes them. ErrNoSeed.
+	FromSeed(label string) ([]byte, error)
+
+	// SeedIsOriginal returns the argument of the MakeSeed call that made the seed. ErrNoSeed.
+	SeedIsOriginal() (bool, error)
+
 	// ImportMaster opens the master session: it imports the three keys of m, verifies them by a known answer, and wipes
 	// nothing (m stays the caller's, who wipes it). With persist the keys are kept as token objects, so that RestoreMaster
 	// finds them after a restart. A second import replaces the first, after draining it.

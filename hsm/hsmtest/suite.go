@@ -48,6 +48,7 @@ func Run(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port), traits 
 		{"identity", testIdentity},
 		{"exchange", testExchange},
 		{"storage key", testStorage},
+		{"seed", testSeed},
 		{"sealed", testSealed},
 		{"master", testMaster},
 		{"masters refused", testMastersRefused},

@@ -46,6 +46,7 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 			{"identity key", k.rehearseIdentity},
 			{"exchange key", func() error { return k.rehearseExchange(&f) }},
 			{"storage key", k.rehearseStorage},
+			{"seed", k.rehearseSeed},
 			{"unsealing", func() error { return k.rehearseRecord(persistent) }},
 			{"cluster CA key", t.holdsCAKey},
 			{"master rotation", func() error { return l.rehearseRotation(ctx) }},

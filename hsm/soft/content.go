@@ -17,6 +17,9 @@ type contents struct {
 	exchange []byte // PKCS#8, P-256
 	storage  storageKey
 	kept     *keptMaster // nil: none
+
+	seed     []byte // 32 bytes; nil until MakeSeed
+	original bool   // see hsm.Token.MakeSeed
 }
 
 // storageKey wraps the data keys under which a node's records are sealed. Epoch 1 is made with the token, so that no token
@@ -38,8 +41,9 @@ const (
 	serialDigits  = 16
 	maxPKCS8      = 256 // P-256 with its public key needs 138
 	maxContents   = 4096
-	flagNoMaster  = 0
 	flagHasMaster = 1
+	flagHasSeed   = 2
+	flagOriginal  = 4 // only with flagHasSeed
 )
 
 // encode is the canonical form: fields in order, each of variable length preceded by that length in two bytes, integers big
@@ -51,16 +55,31 @@ func (c *contents) encode() []byte {
 	b = appendField(b, c.exchange)
 	b = binary.BigEndian.AppendUint32(b, c.storage.epoch)
 	b = append(b, c.storage.key...)
+	b = append(append(b, c.flags()), c.seed...)
 	if c.kept == nil {
-		return append(append(b, flagNoMaster), c.storage.before...)
+		return append(b, c.storage.before...)
 	}
-	b = appendField(append(b, flagHasMaster), []byte(c.kept.ClusterID))
+	b = appendField(b, []byte(c.kept.ClusterID))
 	b = binary.BigEndian.AppendUint32(b, c.kept.Generation)
 	b = binary.BigEndian.AppendUint64(b, c.kept.UnsealedAt)
 	b = append(b, c.kept.wrap...)
 	b = append(b, c.kept.export...)
 	b = append(b, c.kept.bind...)
 	return append(b, c.storage.before...)
+}
+
+// flags says which of the optional fields follow.
+func (c *contents) flags() (flags uint8) {
+	if c.kept != nil {
+		flags |= flagHasMaster
+	}
+	if c.seed != nil {
+		flags |= flagHasSeed
+		if c.original {
+			flags |= flagOriginal
+		}
+	}
+	return flags
 }
 
 func appendField(b, field []byte) []byte {
@@ -74,7 +93,7 @@ func decodeContents(b []byte) (*contents, error) {
 		return nil, fmt.Errorf("%w: the keystore's contents are too large (%d bytes)", hsm.ErrTokenDamaged, len(b))
 	}
 	s, c := cryptobyte.String(b), new(contents)
-	if !c.readKeys(&s) || !c.readKept(&s) || !c.readBefore(&s) || !s.Empty() {
+	if !c.readKeys(&s) || !c.readOptional(&s) || !c.readBefore(&s) || !s.Empty() {
 		return nil, fmt.Errorf("%w: the contents do not decode", hsm.ErrTokenDamaged)
 	}
 	return c, nil
@@ -89,14 +108,14 @@ func (c *contents) readKeys(s *cryptobyte.String) bool {
 	return ok
 }
 
+func (c *contents) readOptional(s *cryptobyte.String) bool {
+	var flags uint8
+	ok := s.ReadUint8(&flags) && (flags&flagHasSeed == 0 || s.ReadBytes(&c.seed, keySize)) && (flags&flagHasMaster == 0 || c.readKept(s))
+	c.original = flags&flagOriginal != 0
+	return ok && flags == c.flags()
+}
+
 func (c *contents) readKept(s *cryptobyte.String) bool {
-	var flag uint8
-	if !s.ReadUint8(&flag) || flag > flagHasMaster {
-		return false
-	}
-	if flag == flagNoMaster {
-		return true
-	}
 	var clusterID []byte
 	k := new(keptMaster)
 	ok := readField(s, &clusterID, hsm.MaxClusterID) && len(clusterID) > 0 &&

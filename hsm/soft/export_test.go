@@ -31,12 +31,13 @@ func DecodeContents(b []byte) ([]byte, error) {
 	return c.encode(), nil
 }
 
-// SampleContents are valid contents, with and without a kept master.
+// SampleContents are valid contents, with and without a kept master and a seed.
 func SampleContents(kept bool) []byte {
 	c := &contents{
 		serial: "0123456789abcdef", identity: []byte{1, 2}, exchange: []byte{3}, storage: storageKey{epoch: 1, key: make([]byte, keySize)},
 	}
 	if kept {
+		c.seed, c.original = make([]byte, keySize), true
 		c.kept = &keptMaster{
 			Persistence: hsm.Persistence{ClusterID: "c", Generation: 2, UnsealedAt: 3},
 			wrap:        make([]byte, keySize), export: make([]byte, keySize), bind: make([]byte, keySize),

@@ -29,9 +29,13 @@ import (
 // Version 2 is written only for a keystore that a device seals. Its header continues after the length:
 //
 //	length 2 ‖ name of the device ‖ length 2 ‖ the device's blob ‖ check value 32
+//
+// Versions 3 and 4 are versions 1 and 2 with a seed in the sealed part. The number makes release 0.3 report such a file as newer.
 const (
 	formatVersion   = 1
 	formatDevice    = 2
+	formatSeeded    = 2 // added to either
+	formatLatest    = formatDevice + formatSeeded
 	kdfArgon2id     = 1
 	aeadAES256GCM   = 1
 	saltSize        = 16 // RFC 9106 §3.1
@@ -44,6 +48,7 @@ type header struct {
 	cost   Argon2
 	salt   []byte
 	device *deviceSeal // nil if the PIN alone opens the file
+	seeded bool        // follows the contents, so keystore.header does not keep it
 }
 
 func (h header) encode(sealedSize int) []byte {
@@ -52,6 +57,9 @@ func (h header) encode(sealedSize int) []byte {
 	version := uint16(formatVersion)
 	if h.device != nil {
 		version = formatDevice
+	}
+	if h.seeded {
+		version += formatSeeded
 	}
 	b = binary.BigEndian.AppendUint16(b, version)
 	b = append(b, kdfArgon2id)
@@ -93,11 +101,14 @@ func parseHeader(s *cryptobyte.String) (h header, size uint32, err error) {
 	if !s.ReadBytes(&mark, len(softfile.Magic)) || string(mark) != softfile.Magic || !s.ReadUint16(&version) {
 		return h, 0, fmt.Errorf("%w: not a keystore", hsm.ErrTokenDamaged)
 	}
-	if version > formatDevice { // the checksum at the end of the file, which every format keeps, has ruled out damage
-		return h, 0, fmt.Errorf("keystore format %d, this release reads up to %d: %w", version, formatDevice, hsm.ErrTokenNewer)
+	if version > formatLatest { // the checksum at the end of the file, which every format keeps, has ruled out damage
+		return h, 0, fmt.Errorf("keystore format %d, this release reads up to %d: %w", version, formatLatest, hsm.ErrTokenNewer)
 	}
 	if version < formatVersion {
 		return h, 0, fmt.Errorf("%w: there is no keystore format %d", hsm.ErrTokenDamaged, version)
+	}
+	if h.seeded = version > formatDevice; h.seeded {
+		version -= formatSeeded
 	}
 	var kdf, aead uint8
 	ok := s.ReadUint8(&kdf) && kdf == kdfArgon2id &&
@@ -137,6 +148,13 @@ func deriveKey(pin, secret []byte, h header) []byte {
 
 func (k *keystore) aead() (cipher.AEAD, error) { return newGCM(k.key) }
 
+// associated returns the encoded header.
+func (k *keystore) associated(seeded bool, sealedSize int) []byte {
+	h := k.header
+	h.seeded = seeded
+	return h.encode(sealedSize)
+}
+
 // seal makes the bytes of a file.
 func (k *keystore) seal(c *contents) ([]byte, error) {
 	aead, err := k.aead()
@@ -145,19 +163,19 @@ func (k *keystore) seal(c *contents) ([]byte, error) {
 	}
 	plain := c.encode()
 	defer clear(plain)
-	head := k.header.encode(len(plain) + aead.Overhead())
+	head := k.associated(c.seed != nil, len(plain)+aead.Overhead())
 	file := aead.Seal(bytes.Clone(head), nil, plain, head)
 	sum := sha256.Sum256(file)
 	return append(file, sum[:]...), nil
 }
 
 // open decrypts the sealed part. The caller wipes the plaintext, which the contents alias, when it is done with both.
-func (k *keystore) open(sealed []byte) (*contents, []byte, error) {
+func (k *keystore) open(seeded bool, sealed []byte) (*contents, []byte, error) {
 	aead, err := k.aead()
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the keystore: %w", err)
 	}
-	plain, err := aead.Open(nil, nil, sealed, k.header.encode(len(sealed)))
+	plain, err := aead.Open(nil, nil, sealed, k.associated(seeded, len(sealed)))
 	if err != nil {
 		return nil, nil, hsm.ErrPIN // the checksum was right, so the key is wrong
 	}
@@ -176,11 +194,11 @@ func (k *keystore) load(use func(*contents) error) error {
 	if err != nil {
 		return err
 	}
-	_, sealed, err := parseKeystore(file)
+	head, sealed, err := parseKeystore(file)
 	if err != nil {
 		return err
 	}
-	c, plain, err := k.open(sealed)
+	c, plain, err := k.open(head.seeded, sealed)
 	if errors.Is(err, hsm.ErrPIN) {
 		return fmt.Errorf("%w: the keystore was replaced while it was open", hsm.ErrTokenDamaged)
 	}

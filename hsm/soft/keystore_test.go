@@ -274,7 +274,7 @@ func TestForgedHeader(t *testing.T) {
 		change func([]byte)
 		want   error
 	}{
-		"version":        {func(b []byte) { binary.BigEndian.PutUint16(b[8:], 3) }, hsm.ErrTokenNewer},
+		"version":        {func(b []byte) { binary.BigEndian.PutUint16(b[8:], 5) }, hsm.ErrTokenNewer},
 		"version 0":      {func(b []byte) { binary.BigEndian.PutUint16(b[8:], 0) }, hsm.ErrTokenDamaged},
 		"kdf":            {func(b []byte) { b[10] = 9 }, hsm.ErrTokenDamaged},
 		"no passes":      {func(b []byte) { binary.BigEndian.PutUint32(b[11:], 0) }, hsm.ErrTokenDamaged},

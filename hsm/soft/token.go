@@ -111,7 +111,7 @@ func (t *Token) open(path string, pin []byte, opt Options) error {
 		defer clear(secret)
 	}
 	t.useFile(t.unlockFile(path, head, pin, secret))
-	c, plain, err := t.file.open(sealed)
+	c, plain, err := t.file.open(head.seeded, sealed)
 	if err != nil {
 		return err
 	}

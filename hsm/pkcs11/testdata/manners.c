@@ -8,6 +8,7 @@
 //	ONLY_12_BYTE_IVS     GCM decryption refuses other lengths
 //	GCM_LIMIT=16000      GCM refuses more plaintext and associated data together
 //	NO_ECDH              there is no CKM_ECDH1_DERIVE
+//	NO_HMAC_KEYGEN       there is no CKM_GENERIC_SECRET_KEY_GEN
 //	SENSITIVE_DERIVED    derived keys must be sensitive
 //	STRICT_PUBLIC_KEYS   public keys must have CKA_PRIVATE, and cannot have CKA_DERIVE
 //	UNKNOWN_ATTRIBUTE=n  templates must not contain this attribute
@@ -185,6 +186,9 @@ static word unwrapKey(word session, mechanism *m, word kek, unsigned char *in, w
 
 static word generateKey(word session, mechanism *m, attribute *template, word count, word *key) {
 	typedef word (*fn)(word, mechanism *, attribute *, word, word *);
+#ifdef NO_HMAC_KEYGEN
+	if (m->type == 0x350) return CKR_MECHANISM_INVALID;
+#endif
 	attribute own[most];
 	word allowed[most];
 	word refused = translate(template, count, own, allowed);
