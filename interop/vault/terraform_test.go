@@ -68,6 +68,6 @@ func TestTerraformReadsBackWhatItWrote(t *testing.T) {
 	must(0, client.Sys().Mount("shop", given))(t)
 	_, err := client.Logical().Write("shop/keys/true", nil)
 	says(t, fmt.Sprint(err), "names are never reused")
-	c.Run(t, "conclave key cancel-destroy shop/true; conclave key resume shop/true")
+	c.Run(t, "conclave key cancel-destroy shop/true; conclave key resume shop/true --reason undo")
 	says(t, fmt.Sprint(write(t, client, "shop/keys/true", nil)["keys"]), "1:")
 }
