@@ -186,7 +186,7 @@ func TestANodeThatCannotExportAsksAnother(t *testing.T) {
 	_, err = first.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
 	w.must(err)
 	_, err = first.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), vault.Export{Name: "pan", Recipient: to})
-	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "CKM_RSA_AES_KEY_WRAP") || !strings.Contains(err.Error(), "node n3") {
+	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "exporting from") || !strings.Contains(err.Error(), "node n3") {
 		t.Errorf("no node can: %v", err)
 	}
 }

@@ -35,8 +35,8 @@ func keyExport(e *cli.Env) *cobra.Command {
 		"`"+strings.Join(cloudimport.Names(), "|")+"`: write that cloud's import format, and print its import command")
 	s.StringVar(&x.req.Destination, "destination", "",
 		"with --for, the `id` of the AWS key, Azure key exchange key or Google import job (default: from the file in --to)")
-	s.StringVar(&x.req.Form, "form", "", "`"+strings.Join(hsm.ExportFormNames(), "|")+"`: "+
-		"wrapping method (default: chosen by the type of the recipient's key, or by --for)")
+	s.StringVar(&x.req.Form, "form", "", "wrapping `method`: "+strings.Join(hsm.ExportFormNames(), ", ")+
+		" (default: chosen by the type of the recipient's key, or by --for)")
 	fingerprintFlag(c, &x.fingerprint)
 	versionFlag(e, c, &x.req.Version, "key version; 0 means the primary version")
 	cli.Complete(c, "for", cloudimport.Names()...)
