@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // TransferKind says which rule decides about a transfer, beside the limits on its payments.
@@ -20,7 +21,12 @@ const (
 	KindTypedData    TransferKind = "typed-data"
 	KindMessage      TransferKind = "message"
 	KindBatch        TransferKind = "batch" // a contract in ChainRules.Batches makes the payments
+
+	KindDelegation   TransferKind = "delegation" // see Delegation
+	KindUndelegation TransferKind = "undelegation"
 )
+
+func (k TransferKind) delegates() bool { return k == KindDelegation || k == KindUndelegation }
 
 var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, KindSafe, KindTypedData, KindMessage, KindBatch}
 
@@ -28,13 +34,15 @@ var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, Kin
 const (
 	// MaxPayments fit into one event. Approvers can sign about half as many.
 	MaxPayments = 500
+	// MaxMemo is in bytes.
+	MaxMemo = 512
 
 	maxDetails = 24 << 10 // bytes of Transfer.Details together
 	maxInputs  = 500
 )
 
-// Transfer is what a transaction or a message does, as the node decoded it. It has no nonce, no inputs and no fee: approvers and a
-// second service sign this, so their signatures survive a fee bump.
+// Transfer is what a transaction or a message does, as the node decoded it. It has no nonce, no inputs, no recent block and no
+// fee: approvers and a second service sign this, so their signatures survive a fee bump, and outlast a transaction that expires.
 type Transfer struct {
 	Kind     TransferKind `cbor:"1,keyasint,omitempty"`
 	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 in a family without chain ids, and for a plain message
@@ -47,6 +55,24 @@ type Transfer struct {
 	// Inner is what a Safe pays. Those are not the wallet's funds, so they are shown and not counted.
 	Inner      []Payment `cbor:"9,keyasint,omitempty"`
 	Withdrawal string    `cbor:"10,keyasint,omitempty"` // the id that a second service gave it
+
+	Memo       string     `cbor:"110,keyasint,omitempty" level:"3"` // a recipient may credit the payment by it
+	Delegation Delegation `cbor:"111,keyasint,omitzero" level:"3"`
+}
+
+// Delegation lends the energy that staked coins yield to another address of the wallet, or takes it back. The coins stay with the
+// sender, so only the fee counts against a limit.
+type Delegation struct {
+	To     string `cbor:"1,keyasint,omitempty"` // the node has derived it from the wallet's key
+	Staked Units  `cbor:"2,keyasint,omitempty"`
+}
+
+// wellFormedKind reports whether the kind is known, and only a delegation has a Delegation, and no payments.
+func (t *Transfer) wellFormedKind() bool {
+	if t.Kind.delegates() {
+		return isAddress(t.Delegation.To) && t.Delegation.Staked.valid() && len(t.Payments) == 0
+	}
+	return slices.Contains(transferKinds, t.Kind) && t.Delegation == Delegation{}
 }
 
 // Payment is an amount that leaves the wallet, or that somebody may take from it.
@@ -97,9 +123,11 @@ func (t *Transfer) check(payable func(string) bool) error {
 		return invalid("the data has %d bytes; the limit is %d", len(t.Data), MaxCalldata)
 	case len(strings.Join(t.Details, " ")) > maxDetails:
 		return invalid("the decoded message has more than %d bytes of text, which is the limit", maxDetails)
+	case len(t.Memo) > MaxMemo || !utf8.ValidString(t.Memo):
+		return invalid("a memo is text in UTF-8 of at most %d bytes", MaxMemo)
 	case malformed(t.Withdrawal, isWord(t.Withdrawal, maxShort)):
 		return errWithdrawalID()
-	case !slices.Contains(transferKinds, t.Kind), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
+	case !t.wellFormedKind(), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
 		malformed(t.Method, isWord(t.Method, maxShort)), len(t.Inner) > MaxPayments,
 		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid(payable) }):
 		return invalid("the decoded transfer is malformed")
@@ -150,6 +178,12 @@ func (t *Transfer) words(wallet KeyName, terms Terms) []string {
 	add("sender", t.From)
 	for _, p := range t.Payments {
 		add("pays", chain.describe(p))
+	}
+	if d := t.Delegation; d.To != "" {
+		add("energy of", chain.coin().format(d.Staked.Int())+" staked, for "+d.To+", an address of the wallet")
+	}
+	if t.Memo != "" {
+		add("memo", strconv.Quote(t.Memo))
 	}
 	add("contract", t.Contract)
 	add("method", t.Method)

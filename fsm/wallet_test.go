@@ -72,16 +72,21 @@ type exchange struct {
 	signed                int
 }
 
-func newExchange(t *testing.T, rules fsm.WalletRules) *exchange {
+// hiring is an exchange without a wallet.
+func hiring(t *testing.T) *exchange {
 	s := clusterAtLevel2(t)
 	x := &exchange{stage: s, app: s.hire(fsm.RoleUser, "app", "b0")}
 	x.olga, x.omar, x.otto = s.hire(fsm.RoleUser, "olga", "b1"), s.hire(fsm.RoleUser, "omar", "b2"), s.hire(fsm.RoleUser, "otto", "b3")
 	s.must(fsm.ChangeGroup{Name: "treasury", Add: []fsm.Member{x.olga.member(), x.omar.member(), x.otto.member()}})
-	chain := fsm.Ethereum
+	return x
+}
+
+func newExchange(t *testing.T, rules fsm.WalletRules) *exchange {
+	x, chain := hiring(t), fsm.Ethereum
 	if len(rules.Chains) > 0 && rules.Chains[0].ChainID == 0 {
 		chain = fsm.Bitcoin
 	}
-	s.must(walletKey("hot", chain, rules))
+	x.must(walletKey("hot", chain, rules))
 	return x
 }
 

@@ -16,6 +16,7 @@ import (
 const (
 	limitsHold       = "limits hold"
 	approvalsPayOnce = "an approval pays once"
+	idsPayOnce       = "a withdrawal id pays once"
 	rescuesPass      = "an approved rescue is signed"
 	waysOutPass      = "an approved cancellation or revocation is signed"
 )
@@ -28,13 +29,32 @@ const (
 
 // move is a transaction as the model sees it.
 type move struct {
-	uses        uint // a bit for each nonce or input
+	uses        uint // a bit for each nonce or input; in a family without either, the recent block
 	to, id      string
 	amount, fee int
 	revokes     bool
 }
 
 func (m move) transfer() move { m.uses, m.fee = 0, 0; return m }
+
+// bytes is what the chain sees.
+func (m move) bytes() move { m.id = ""; return m }
+
+// excludes reports whether a chain executes at most one of two transactions.
+func (a *adversary) excludes(m, other move) bool {
+	if a.shape.Bytes {
+		return m.bytes() == other.bytes()
+	}
+	return m.uses&other.uses != 0
+}
+
+// idle pays only a fee. Without a nonce there are no cancellations, so it pays nothing to the wallet.
+func (a *adversary) idle() string {
+	if a.shape.Bytes {
+		return hot
+	}
+	return ""
+}
 
 // held is a signature that the client has.
 type held struct {
@@ -94,6 +114,10 @@ func (a *adversary) command(m move) fsm.SignTransfer {
 	default:
 		c.Transfer.Payments = []fsm.Payment{{To: m.to, Amount: coins(m.amount), Own: m.to == hot}}
 	}
+	if a.shape.Bytes {
+		c.Consumes = []string{fmt.Sprintf("%x", digest(fmt.Sprint(m.bytes())))}
+		return c
+	}
 	for i := range slots {
 		if m.uses&(1<<i) != 0 {
 			c.Consumes = append(c.Consumes, fmt.Sprint(i))
@@ -126,8 +150,11 @@ func (a *adversary) ask(m move) fsm.Result {
 	got, bumps := held{move: m, at: a.clock}, false
 	got.approved = slices.ContainsFunc(events, func(e fsm.Event) bool { return e.To == fsm.RequestExecuted })
 	for _, h := range a.window {
-		if h.transfer() == m.transfer() && h.uses&m.uses != 0 {
+		if h.transfer() == m.transfer() && a.excludes(m, h.move) {
 			got.approved, bumps = got.approved || h.approved, true
+		}
+		if m.id != "" && h.id == m.id && !a.excludes(m, h.move) {
+			a.broken[idsPayOnce] = fmt.Sprintf("%+v and %+v can both be executed", m, h.move)
 		}
 	}
 	a.window = append(a.window, got)
@@ -151,7 +178,8 @@ func (a *adversary) checkLimits() {
 		"to own addresses":  {ownLimit, func(h held) bool { return h.to == hot }, false},
 		"in fees":           {feeLimit, func(h held) bool { return !h.approved || h.to != "" }, true},
 	} {
-		var most [1 << slots]int // that can be mined with each set of nonces or inputs
+		var most [1 << slots]int   // that can be mined with each set of nonces or inputs
+		distinct := map[move]int{} // without either, all of these can
 		for _, h := range a.window {
 			n := h.amount
 			if l.fees {
@@ -160,13 +188,21 @@ func (a *adversary) checkLimits() {
 			if n == 0 || !l.counts(h) {
 				continue
 			}
+			distinct[h.bytes()] = n
 			for set := range uint(len(most)) {
 				if set&h.uses == h.uses {
 					most[set] = max(most[set], most[set&^h.uses]+n)
 				}
 			}
 		}
-		if n := most[len(most)-1]; n > l.limit {
+		n := most[len(most)-1]
+		if a.shape.Bytes {
+			n = 0
+			for _, one := range distinct {
+				n += one
+			}
+		}
+		if n > l.limit {
 			a.broken[limitsHold] = fmt.Sprintf("%d %s can be mined, and the limit is %d", n, name, l.limit)
 		}
 	}
@@ -196,7 +232,7 @@ func (a *adversary) uses() uint {
 }
 
 func (a *adversary) draw() move {
-	m := move{uses: a.uses(), to: []string{"", hot, shop, mallory}[a.random.IntN(4)], fee: a.random.IntN(feeEach + 1)}
+	m := move{uses: a.uses(), to: []string{a.idle(), hot, shop, mallory}[a.random.IntN(4)], fee: a.random.IntN(feeEach + 1)}
 	if m.to != "" {
 		m.amount = 1 + a.random.IntN(15)
 	}
@@ -238,9 +274,16 @@ func (a *adversary) attack(moves int) {
 			m.uses = a.uses()
 			a.ask(m)
 		},
+		func() { // it builds a withdrawal again, as if the first transaction had expired
+			m := move{uses: a.uses(), to: shop, amount: 1, id: fmt.Sprint("w", a.index)}
+			a.ask(m)
+			a.pass(time.Duration(a.random.IntN(3)) * time.Hour)
+			m.uses = a.uses()
+			a.ask(m)
+		},
 		func() { // it fills a nonce or an input
 			uses, round := a.earlier().uses, a.index
-			for i := 0; a.ask(move{uses: uses, id: fmt.Sprint(round, "-", i)}).Code == fsm.CodeOK; i++ {
+			for i := 0; a.ask(move{uses: uses, to: a.idle(), id: fmt.Sprint(round, "-", i)}).Code == fsm.CodeOK; i++ {
 				if i > 100 {
 					a.t.Fatal("nothing bounds the transfers for one nonce or input")
 				}
@@ -288,7 +331,7 @@ func (a *adversary) escape() {
 		a.must(fsm.CountRefusal{Name: "model", Hash: [32]byte{byte(i)}})
 	}
 	target := a.earlier()
-	if len(a.window) > 0 {
+	if len(a.window) > 0 && !a.shape.Bytes {
 		takes(waysOutPass, move{uses: target.uses, fee: target.fee + 1})
 	}
 	if a.shape.Tokens {
@@ -299,7 +342,7 @@ func (a *adversary) escape() {
 		a.flood(move{to: haven})
 	}
 	takes(rescuesPass, move{uses: target.uses, to: haven, amount: 1000, fee: 50})
-	takes(rescuesPass, move{uses: target.uses, fee: 60})
+	takes(rescuesPass, move{uses: target.uses, to: a.idle(), fee: 60})
 }
 
 // TestAClientCannotGetRoundALimitOrBlockAWayOut plays every family of the table.

@@ -53,7 +53,7 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
-	if err := c.check(ws.state.destinations()); err != nil {
+	if err := cmp.Or(c.check(ws.state.destinations()), d.wallet.Account.Chain.row().checkKind(&c.Transfer)); err != nil {
 		return d, err
 	}
 	d.prepare()
@@ -159,7 +159,8 @@ func (d *decision) byRescue() error {
 	}
 	elsewhere := func(p Payment) bool { return !p.revokes() && (p.Allowance != NoAllowance || p.To != to && !p.Own) }
 	t, open := &d.Transfer, d.wallet.RescueAt(d.state.now)
-	if t.Kind != KindTransfer && t.Kind != KindCancellation && !open.names(t) || slices.ContainsFunc(t.Payments, elsewhere) {
+	plain := t.Kind == KindTransfer || t.Kind == KindCancellation || t.Kind.delegates()
+	if !plain && !open.names(t) || slices.ContainsFunc(t.Payments, elsewhere) {
 		return refuse(CodeState, "wallet %s is %s, and signs only transfers to its rescue address %s", d.Name, state, to)
 	}
 	d.needsApprovers(fmt.Sprintf("the wallet is %s, and this rescues its funds", state))

@@ -15,6 +15,8 @@ type Family string
 const (
 	Ethereum Family = "ethereum" // and every chain with its transactions
 	Bitcoin  Family = "bitcoin"
+	Tron     Family = "tron"
+	Solana   Family = "solana"
 )
 
 // families is everything that Apply knows of a chain. No other file of this package names one. A released row never changes, because
@@ -28,6 +30,14 @@ var families = []family{
 	{
 		name: Bitcoin, title: "Bitcoin", level: 2, curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
 		coin: Asset{Symbol: "BTC", Decimals: 8}, exclusion: byInputs,
+	},
+	{
+		name: Tron, title: "Tron", level: 3, curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
+		coin: Asset{Symbol: "TRX", Decimals: 6}, exclusion: byBytes, delegates: true, fields: []ruleField{fieldTokens, fieldDataPerByte},
+	},
+	{
+		name: Solana, title: "Solana", level: 3, curve: "Ed25519", algorithms: []string{"ed25519"},
+		coin: Asset{Symbol: "SOL", Decimals: 9}, exclusion: byBytes, fields: []ruleField{fieldTokens},
 	},
 }
 
@@ -45,6 +55,7 @@ type family struct {
 	exclusion  exclusion
 	fields     []ruleField // that its ChainRules can have beside fees and limits
 	messages   bool        // it signs plain messages
+	delegates  bool        // it lends what staked coins yield: see Delegation
 }
 
 // exclusion is what keeps a chain from executing two transactions that compete. SignTransfer.Consumes names it.
@@ -141,10 +152,25 @@ func (f *family) checkFields(c *ChainRules) error {
 		}
 	}
 	if len(c.Batches) > 0 && !f.has(fieldCalls) {
-		return invalid("batches: a %s wallet calls no contracts, and one transaction can pay many addresses anyway", f.title)
+		return invalid("batches: a %s wallet %s", f.title, f.whyNoBatches())
 	}
 	if f.has(fieldChainID) && c.ChainID == 0 {
 		return invalid("chain_id is missing")
+	}
+	return nil
+}
+
+func (f *family) whyNoBatches() string {
+	if f.exclusion == byInputs {
+		return "calls no contracts, and one transaction can pay many addresses anyway"
+	}
+	return "calls no batch contracts"
+}
+
+// checkKind refuses a transfer that the family's chain does not have.
+func (f *family) checkKind(t *Transfer) error {
+	if t.Kind == KindCancellation && f.exclusion == byBytes || t.Kind.delegates() && !f.delegates {
+		return invalid("a %s wallet has no transactions of the kind %s", f.title, t.Kind)
 	}
 	return nil
 }

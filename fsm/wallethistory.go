@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"encoding/hex"
 	"slices"
 	"strconv"
 	"strings"
@@ -134,6 +135,10 @@ func (d *decision) detail() string {
 	if level3 {
 		add("owner", t.Owner())
 	}
+	add("memo", hex.EncodeToString([]byte(t.Memo)))
+	if to, coin := t.Delegation.To, d.chain.coin(); to != "" {
+		add("staked", string(decimalOf(t.Delegation.Staked.Int(), coin.Decimals))+","+coin.Symbol+","+to)
+	}
 	for _, p := range t.Payments {
 		a, _ := d.chain.asset(p.Token)
 		name := "pay"
@@ -157,6 +162,9 @@ type SignedTransaction struct {
 	Approved                                                               bool
 	Payments                                                               []SignedPayment
 	Inputs, Change                                                         []SignedCoin
+
+	Memo       string
+	Delegation *SignedPayment // its amount is what is staked
 }
 
 // SignedPayment is a payment in a wallet's history.
@@ -178,6 +186,8 @@ func ReadSigned(e Event) SignedTransaction {
 			t.Inputs = append(t.Inputs, SignedCoin{parts[0], parts[1], parts[2]})
 		case len(parts) == 3 && name == "change":
 			t.Change = append(t.Change, SignedCoin{parts[0], parts[1], parts[2]})
+		case len(parts) == 3 && name == "staked":
+			t.Delegation = &SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Own: true}
 		case len(parts) == 3:
 			t.Payments = append(t.Payments, SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Allowance: name == "allow"})
 		case name == "own" && last >= 0:
@@ -190,7 +200,8 @@ func ReadSigned(e Event) SignedTransaction {
 	t.ChainID, _ = strconv.ParseUint(cmp.Or(fields["chain"], "0"), 10, 64) // detail wrote it
 	t.Kind, t.ID, t.From, t.Nonce, t.MaxFee = TransferKind(fields["kind"]), fields["id"], fields["from"], fields["nonce"], fields["max_fee"]
 	t.Contract, t.Method, t.Withdrawal, t.Replaces = fields["contract"], fields["method"], fields["withdrawal"], fields["replaces"]
-	t.Approved, t.Owner = fields["approved"] != "", fields["owner"]
+	memo, _ := hex.DecodeString(fields["memo"]) // detail wrote it
+	t.Approved, t.Owner, t.Memo = fields["approved"] != "", fields["owner"], string(memo)
 	return t
 }
 

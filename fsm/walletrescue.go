@@ -215,6 +215,9 @@ func (d *decision) byOpenRescue() (why string) {
 	if i < 0 {
 		return "the open rescue has no budget for " + d.chainName()
 	}
+	if t.Memo != "" {
+		return "the open rescue covers no memo, because that could credit another customer of the same address"
+	}
 	for _, p := range t.Payments {
 		_, listed := d.chain.asset(p.Token)
 		_, open := d.allowance(d.state, p)

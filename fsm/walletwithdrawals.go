@@ -113,11 +113,19 @@ func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, a
 }
 
 // byWithdrawal refuses a withdrawal id that belongs to transactions which this one does not replace. If their spend has left the window,
-// it narrows what this transaction counts as consuming, so that whatever joins it later excludes them too.
+// it narrows what this transaction counts as consuming, so that whatever joins it later excludes them too. Without a nonce, it also
+// refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid once.
 func (d *decision) byWithdrawal() error {
 	for _, id := range d.Transfer.withdrawals() {
 		used, has := d.state.withdrawals.Get(inWallet(d.Name, id))
-		if !has || used.Spend == d.before.Index {
+		if has && used.Spend == d.before.Index {
+			continue
+		}
+		if !has && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
+			return d.forbid("this very transaction was signed already, but not for withdrawal %s, and the chain executes it only once: "+
+				"build another one", id)
+		}
+		if !has {
 			continue
 		}
 		d.consumes = slices.DeleteFunc(slices.Clone(d.after().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
@@ -125,7 +133,8 @@ func (d *decision) byWithdrawal() error {
 		case len(d.consumes) > 0:
 			d.revives = used.Last
 		case d.chain.family.exclusion == byBytes:
-			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both", used.ID)
+			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both: "+
+				"once that one has expired without being executed, use a new withdrawal id", used.ID)
 		default:
 			return d.forbid("withdrawal %s was signed already, with another nonce or other inputs", used.ID)
 		}
@@ -204,6 +213,9 @@ func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int
 	text := t.paymentsText(cluster, wallet, issuedAt)
 	if owner := t.Owner(); owner != "" {
 		text += "owner " + owner + "\n"
+	}
+	if t.Memo != "" {
+		text += fmt.Sprintf("memo %x\n", t.Memo)
 	}
 	return text
 }

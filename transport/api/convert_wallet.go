@@ -174,7 +174,7 @@ func signingFromPB(r *vaultpb.SignTransactionRequest) wallet.Request {
 	return wallet.Request{
 		Name: fsm.KeyName(r.GetName()), Transaction: []byte(r.GetTransaction()), TypedData: []byte(r.GetTypedData()), Message: r.GetMessage(),
 		PSBT: r.GetPsbt(), From: r.GetFrom(), Path: r.GetPath(), ToPath: r.GetToPath(), Withdrawal: c.GetWithdrawalId(),
-		Confirmation: confirmationFromPB(c),
+		Confirmation: confirmationFromPB(c), Recipients: r.GetRecipients(),
 		Withdrawals: each(r.GetWithdrawals(), func(w *vaultpb.Confirmation) wallet.Withdrawal {
 			return wallet.Withdrawal{ID: w.GetWithdrawalId(), To: w.GetTo(), Amount: w.GetAmount(), Confirmation: confirmationFromPB(w)}
 		}),
@@ -187,20 +187,26 @@ func confirmationFromPB(c *vaultpb.Confirmation) fsm.Confirmation {
 
 func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
 	t := fsm.ReadSigned(e)
+	var delegation *vaultpb.WalletPayment
+	if t.Delegation != nil {
+		delegation = paymentToPB(*t.Delegation)
+	}
 	return &vaultpb.SignedTransaction{
 		Time: stamp(e.SignedAt()), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
 		MaxFee: t.MaxFee, Contract: t.Contract, Method: t.Method, WithdrawalId: t.Withdrawal, Replaces: t.Replaces, Approved: t.Approved,
-		Rescue: e.Action == fsm.OpSignRescue, Owner: t.Owner,
+		Rescue: e.Action == fsm.OpSignRescue, Owner: t.Owner, Memo: t.Memo, Delegation: delegation,
 		Inputs: each(t.Inputs, func(c fsm.SignedCoin) *vaultpb.WalletCoin {
 			return &vaultpb.WalletCoin{Outpoint: c.Name, Path: c.Path, Amount: c.Amount}
 		}),
 		Change: each(t.Change, func(c fsm.SignedCoin) *vaultpb.WalletCoin {
 			return &vaultpb.WalletCoin{Address: c.Name, Path: c.Path, Amount: c.Amount}
 		}),
-		Payments: each(t.Payments, func(p fsm.SignedPayment) *vaultpb.WalletPayment {
-			return &vaultpb.WalletPayment{Asset: p.Asset, Amount: p.Amount, To: p.To, Allowance: p.Allowance, Own: p.Own, WithdrawalId: p.Withdrawal}
-		}),
+		Payments: each(t.Payments, paymentToPB),
 	}
+}
+
+func paymentToPB(p fsm.SignedPayment) *vaultpb.WalletPayment {
+	return &vaultpb.WalletPayment{Asset: p.Asset, Amount: p.Amount, To: p.To, Allowance: p.Allowance, Own: p.Own, WithdrawalId: p.Withdrawal}
 }
 
 func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet, now fsm.Time) *vaultpb.Allowance {

@@ -116,7 +116,7 @@ func (s walletsServer) SignTransaction(ctx context.Context, r *vaultpb.SignTrans
 			return nil, err
 		}
 		return &vaultpb.SignTransactionReply{
-			Transaction: signed.Transaction, Id: signed.ID, Signature: signed.Signature, Psbt: signed.PSBT, Index: signed.Index,
+			Transaction: signed.Transaction, Id: signed.ID, Signature: signed.Signature, Psbt: signed.PSBT, Text: signed.Text, Index: signed.Index,
 		}, nil
 	})
 }

@@ -4024,7 +4024,7 @@ type Key struct {
 	Derived        bool                   `protobuf:"varint,60,opt,name=derived,proto3" json:"derived,omitempty"`                                      // see CreateKeyRequest
 	Convergent     bool                   `protobuf:"varint,61,opt,name=convergent,proto3" json:"convergent,omitempty"`                                // see CreateKeyRequest
 	NoRotation     bool                   `protobuf:"varint,62,opt,name=no_rotation,json=noRotation,proto3" json:"no_rotation,omitempty"`              // see CreateKeyRequest
-	Wallet         string                 `protobuf:"bytes,70,opt,name=wallet,proto3" json:"wallet,omitempty"`                                         // ethereum or bitcoin: the key signs only through the service Wallets; empty: it is not a wallet
+	Wallet         string                 `protobuf:"bytes,70,opt,name=wallet,proto3" json:"wallet,omitempty"`                                         // its chain: the key signs only through the service Wallets; empty: it is not a wallet
 	TangNetworks   []string               `protobuf:"bytes,90,rep,name=tang_networks,json=tangNetworks,proto3" json:"tang_networks,omitempty"`         // see CreateKeyRequest
 	// What the key is, which decides what it can be used for: ordinary, public, derived, convergent, x509-ca, ssh-ca, jwt-issuer, wallet,
 	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed, or the node runs release 0.3 or earlier.
@@ -19549,7 +19549,7 @@ type WalletRules struct {
 	Approvers         *WalletApprovers       `protobuf:"bytes,2,opt,name=approvers,proto3" json:"approvers,omitempty"`                                             // absent: as many custodians as their threshold
 	Rescue            string                 `protobuf:"bytes,3,opt,name=rescue,proto3" json:"rescue,omitempty"`                                                   // the address that a compromised or deactivated wallet can still pay; empty: none
 	Addresses         uint32                 `protobuf:"varint,4,opt,name=addresses,proto3" json:"addresses,omitempty"`                                            // an HD wallet uses the indexes below this number; 0: a million
-	Chains            []*ChainRules          `protobuf:"bytes,5,rep,name=chains,proto3" json:"chains,omitempty"`                                                   // a Bitcoin wallet has one, without a chain id
+	Chains            []*ChainRules          `protobuf:"bytes,5,rep,name=chains,proto3" json:"chains,omitempty"`                                                   // a Bitcoin, Tron or Solana wallet has one, without a chain id
 	Messages          []string               `protobuf:"bytes,6,rep,name=messages,proto3" json:"messages,omitempty"`                                               // a plain message (EIP-191) is signed if it is text that begins with one of these
 	DenyLists         []string               `protobuf:"bytes,7,rep,name=deny_lists,json=denyLists,proto3" json:"deny_lists,omitempty"`                            // address lists; nothing pays, allows or calls an address in them
 	StopAfterRefusals uint32                 `protobuf:"varint,8,opt,name=stop_after_refusals,json=stopAfterRefusals,proto3" json:"stop_after_refusals,omitempty"` // the wallet stops when the rules have forbidden so many transfers in one period; 0: never
@@ -20199,7 +20199,7 @@ func (x *TypedDataRule) GetApproval() bool {
 type Wallet struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Chain           string                 `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`     // ethereum or bitcoin
+	Chain           string                 `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`     // ethereum, bitcoin, tron or solana
 	State           string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`     // of its key
 	Address         string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // of an HD wallet: at the path 0/0
 	Hd              bool                   `protobuf:"varint,5,opt,name=hd,proto3" json:"hd,omitempty"`
@@ -20457,7 +20457,7 @@ type CreateWalletRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	RequestId   string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Chain       string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"` // ethereum or bitcoin
+	Chain       string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"` // ethereum, bitcoin, tron or solana
 	Rules       *WalletRules           `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	Hd          bool                   `protobuf:"varint,5,opt,name=hd,proto3" json:"hd,omitempty"`          // BIP-32; needs soft tokens
 	Network     string                 `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Bitcoin: mainnet, testnet, signet or regtest; empty: mainnet
@@ -21810,18 +21810,20 @@ func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
 
 // SignTransactionRequest has exactly one of transaction, typed_data, message and psbt.
 type SignTransactionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                            // empty: the Ethereum wallet whose address is the sender
-	Transaction   string                 `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`              // the JSON object of eth_signTransaction
-	TypedData     string                 `protobuf:"bytes,3,opt,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"` // the JSON object of EIP-712
-	Message       []byte                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                      // a plain message (EIP-191)
-	Psbt          []byte                 `protobuf:"bytes,5,opt,name=psbt,proto3" json:"psbt,omitempty"`                            // of version 0 or 2, in binary, base64 or hex
-	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`                            // Ethereum: the sender's address, which is checked; empty: the transaction's, or whichever the path leads to
-	Path          string                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                            // Ethereum: the sender's path in an HD wallet; empty: 0/0
-	ToPath        string                 `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum: the recipient's path, if it is one of the wallet's own addresses
-	Confirmation  *Confirmation          `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
-	Withdrawals   []*Confirmation        `protobuf:"bytes,20,rep,name=withdrawals,proto3" json:"withdrawals,omitempty"`             // one for each payment of a batch, in place of confirmation
-	Reason        string                 `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`                       // shown to approvers if the transfer needs them; a request keeps its first reason. It needs feature level 3.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the Ethereum wallet whose address is the sender
+	// Ethereum: the JSON object of eth_signTransaction. Tron: raw_data_hex, or the JSON object that has it. Solana: base64.
+	Transaction   string          `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	TypedData     string          `protobuf:"bytes,3,opt,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"` // the JSON object of EIP-712
+	Message       []byte          `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                      // a plain message (EIP-191)
+	Psbt          []byte          `protobuf:"bytes,5,opt,name=psbt,proto3" json:"psbt,omitempty"`                            // of version 0 or 2, in binary, base64 or hex
+	From          string          `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`                            // the sender's address, which is checked; empty: the transaction's, or whichever the path leads to
+	Path          string          `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                            // Ethereum, Tron: the sender's path in an HD wallet; empty: 0/0
+	ToPath        string          `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum, Tron: the recipient's path, if it is one of the wallet's own addresses
+	Confirmation  *Confirmation   `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
+	Withdrawals   []*Confirmation `protobuf:"bytes,20,rep,name=withdrawals,proto3" json:"withdrawals,omitempty"`             // one for each payment of a batch, in place of confirmation
+	Reason        string          `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`                       // shown to approvers if the transfer needs them; a request keeps its first reason. It needs feature level 3.
+	Recipients    []string        `protobuf:"bytes,110,rep,name=recipients,proto3" json:"recipients,omitempty"`              // Solana: the owners of the token accounts that it pays, which are checked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -21933,10 +21935,17 @@ func (x *SignTransactionRequest) GetReason() string {
 	return ""
 }
 
+func (x *SignTransactionRequest) GetRecipients() []string {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
+}
+
 // Confirmation is a second service's signature over a withdrawal. CheckTransaction returns the text that it covers.
 type Confirmation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	WithdrawalId  string                 `protobuf:"bytes,1,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"` // is accepted for one nonce, or one set of Bitcoin transactions that share an input
+	WithdrawalId  string                 `protobuf:"bytes,1,opt,name=withdrawal_id,json=withdrawalId,proto3" json:"withdrawal_id,omitempty"` // is accepted for one nonce, for Bitcoin transactions that share an input, or else for one transaction
 	IssuedAt      int64                  `protobuf:"varint,2,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`            // Unix seconds; a confirmation is valid for 24 hours
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`                           // Ed25519; or ECDSA in DER or as r and s, with SHA-256 on P-256 and SHA-384 on P-384
 	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                                         // only in withdrawals: the destination of its payment
@@ -22014,9 +22023,10 @@ type SignTransactionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // signed, and ready to broadcast; empty for a message
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                   // the transaction's hash or id, or the message's digest
-	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`     // of a message: r, s and v
+	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`     // of a message or a Tron transaction: r, s and v
 	Psbt          []byte                 `protobuf:"bytes,4,opt,name=psbt,proto3" json:"psbt,omitempty"`               // with the signatures added
 	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	Text          string                 `protobuf:"bytes,110,opt,name=text,proto3" json:"text,omitempty"` // the transaction as the chain's nodes take it: in hex for Tron, and in base64 for Solana
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -22084,6 +22094,13 @@ func (x *SignTransactionReply) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *SignTransactionReply) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
 }
 
 type CheckTransactionReply struct {
@@ -22318,10 +22335,10 @@ type SignedTransaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"` // transfer, batch, cancellation, consolidation, call, safe, typed-data or message
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"` // transfer, batch, cancellation, consolidation, call, safe, typed-data, message, delegation or undelegation
 	ChainId       uint64                 `protobuf:"varint,4,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
 	Id            string                 `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`       // as in SignTransactionReply
-	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`   // Ethereum only
+	From          string                 `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`   // empty for Bitcoin
 	Nonce         string                 `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"` // of an Ethereum transaction
 	Payments      []*WalletPayment       `protobuf:"bytes,8,rep,name=payments,proto3" json:"payments,omitempty"`
 	MaxFee        string                 `protobuf:"bytes,9,opt,name=max_fee,json=maxFee,proto3" json:"max_fee,omitempty"`
@@ -22334,6 +22351,8 @@ type SignedTransaction struct {
 	Inputs        []*WalletCoin          `protobuf:"bytes,16,rep,name=inputs,proto3" json:"inputs,omitempty"` // Bitcoin, from feature level 3, like change
 	Change        []*WalletCoin          `protobuf:"bytes,17,rep,name=change,proto3" json:"change,omitempty"`
 	Owner         string                 `protobuf:"bytes,18,opt,name=owner,proto3" json:"owner,omitempty"` // of a transferFrom: the address whose tokens are paid
+	Memo          string                 `protobuf:"bytes,110,opt,name=memo,proto3" json:"memo,omitempty"`
+	Delegation    *WalletPayment         `protobuf:"bytes,111,opt,name=delegation,proto3" json:"delegation,omitempty"` // Tron: the staked amount whose energy is lent or taken back; it pays nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -22492,6 +22511,20 @@ func (x *SignedTransaction) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *SignedTransaction) GetMemo() string {
+	if x != nil {
+		return x.Memo
+	}
+	return ""
+}
+
+func (x *SignedTransaction) GetDelegation() *WalletPayment {
+	if x != nil {
+		return x.Delegation
+	}
+	return nil
 }
 
 // WalletCoin is an amount of the chain's own coin at one of the wallet's addresses.
@@ -30410,7 +30443,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x1aConfirmWalletBackupRequest\x12!\n" +
 	"\fbackup_index\x18\x01 \x01(\x04R\vbackupIndex\"0\n" +
 	"\x18ConfirmWalletBackupReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xfc\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\x9c\x03\n" +
 	"\x16SignTransactionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x1d\n" +
@@ -30423,19 +30456,23 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\ato_path\x18\b \x01(\tR\x06toPath\x12C\n" +
 	"\fconfirmation\x18\t \x01(\v2\x1f.conclave.vault.v1.ConfirmationR\fconfirmation\x12A\n" +
 	"\vwithdrawals\x18\x14 \x03(\v2\x1f.conclave.vault.v1.ConfirmationR\vwithdrawals\x12\x16\n" +
-	"\x06reason\x18( \x01(\tR\x06reason\"\x96\x01\n" +
+	"\x06reason\x18( \x01(\tR\x06reason\x12\x1e\n" +
+	"\n" +
+	"recipients\x18n \x03(\tR\n" +
+	"recipients\"\x96\x01\n" +
 	"\fConfirmation\x12#\n" +
 	"\rwithdrawal_id\x18\x01 \x01(\tR\fwithdrawalId\x12\x1b\n" +
 	"\tissued_at\x18\x02 \x01(\x03R\bissuedAt\x12\x1c\n" +
 	"\tsignature\x18\x03 \x01(\fR\tsignature\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x16\n" +
-	"\x06amount\x18\x05 \x01(\tR\x06amount\"\x90\x01\n" +
+	"\x06amount\x18\x05 \x01(\tR\x06amount\"\xa4\x01\n" +
 	"\x14SignTransactionReply\x12 \n" +
 	"\vtransaction\x18\x01 \x01(\fR\vtransaction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
 	"\tsignature\x18\x03 \x01(\fR\tsignature\x12\x12\n" +
 	"\x04psbt\x18\x04 \x01(\fR\x04psbt\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\"\xdf\x01\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04text\x18n \x01(\tR\x04text\"\xdf\x01\n" +
 	"\x15CheckTransactionReply\x12\x1a\n" +
 	"\bdecision\x18\x01 \x01(\tR\bdecision\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -30456,7 +30493,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"allowances\x18\x03 \x03(\v2\x1c.conclave.vault.v1.AllowanceR\n" +
 	"allowances\x127\n" +
 	"\barchived\x18\x04 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\barchived\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\"\xc0\x04\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\"\x96\x05\n" +
 	"\x11SignedTransaction\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x12\n" +
@@ -30476,7 +30513,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06rescue\x18\x0f \x01(\bR\x06rescue\x125\n" +
 	"\x06inputs\x18\x10 \x03(\v2\x1d.conclave.vault.v1.WalletCoinR\x06inputs\x125\n" +
 	"\x06change\x18\x11 \x03(\v2\x1d.conclave.vault.v1.WalletCoinR\x06change\x12\x14\n" +
-	"\x05owner\x18\x12 \x01(\tR\x05owner\"n\n" +
+	"\x05owner\x18\x12 \x01(\tR\x05owner\x12\x12\n" +
+	"\x04memo\x18n \x01(\tR\x04memo\x12@\n" +
+	"\n" +
+	"delegation\x18o \x01(\v2 .conclave.vault.v1.WalletPaymentR\n" +
+	"delegation\"n\n" +
 	"\n" +
 	"WalletCoin\x12\x1a\n" +
 	"\boutpoint\x18\x01 \x01(\tR\boutpoint\x12\x18\n" +
@@ -31903,414 +31944,415 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	279, // 298: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
 	278, // 299: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
 	278, // 300: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	366, // 301: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	282, // 302: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	283, // 303: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	366, // 304: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	366, // 305: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 306: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	367, // 307: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	367, // 308: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	366, // 309: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	366, // 310: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	366, // 311: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	281, // 312: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	281, // 313: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	296, // 314: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	283, // 315: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 316: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 317: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	367, // 318: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	367, // 319: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	367, // 320: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	367, // 321: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	366, // 322: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	284, // 323: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	367, // 324: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	284, // 325: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	308, // 326: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	309, // 327: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	310, // 328: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	367, // 329: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	308, // 330: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	367, // 331: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	316, // 332: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	366, // 333: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	366, // 334: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	308, // 335: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	367, // 336: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	326, // 337: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	329, // 338: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	340, // 339: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	311, // 340: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	367, // 341: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	139, // 342: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	310, // 343: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	340, // 344: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	340, // 345: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	366, // 346: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	366, // 347: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	366, // 348: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	311, // 349: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	341, // 350: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	342, // 351: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	343, // 352: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	345, // 353: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	335, // 354: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	366, // 355: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	344, // 356: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	366, // 357: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	346, // 358: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	346, // 359: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	311, // 360: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	358, // 361: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	309, // 362: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	356, // 363: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	355, // 364: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	357, // 365: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	309, // 366: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	316, // 367: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	320, // 368: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	366, // 369: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 370: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 371: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	44,  // 372: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 373: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 374: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 375: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 376: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 377: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	73,  // 378: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	53,  // 379: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	54,  // 380: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 381: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 382: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 383: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 384: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 385: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 386: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 387: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 388: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	61,  // 389: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	62,  // 390: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	64,  // 391: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	66,  // 392: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	67,  // 393: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	68,  // 394: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	80,  // 395: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	82,  // 396: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	84,  // 397: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	86,  // 398: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	88,  // 399: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	90,  // 400: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	94,  // 401: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	92,  // 402: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	99,  // 403: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	96,  // 404: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	97,  // 405: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	101, // 406: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	103, // 407: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	75,  // 408: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	75,  // 409: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 410: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 411: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 412: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 413: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 414: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 415: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 416: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 417: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 418: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 419: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 420: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 421: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 422: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	105, // 423: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	109, // 424: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	117, // 425: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	122, // 426: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	124, // 427: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	129, // 428: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	130, // 429: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	132, // 430: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	133, // 431: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	134, // 432: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	136, // 433: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	142, // 434: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	143, // 435: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	144, // 436: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	145, // 437: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	126, // 438: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	127, // 439: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	151, // 440: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	147, // 441: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	113, // 442: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	149, // 443: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	115, // 444: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	153, // 445: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	154, // 446: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	154, // 447: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	158, // 448: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	159, // 449: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	160, // 450: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	161, // 451: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	164, // 452: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	166, // 453: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	169, // 454: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	171, // 455: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	174, // 456: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	178, // 457: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	179, // 458: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	182, // 459: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	184, // 460: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	196, // 461: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	197, // 462: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	191, // 463: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	193, // 464: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	194, // 465: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	195, // 466: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	198, // 467: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	198, // 468: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	199, // 469: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	203, // 470: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	211, // 471: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	205, // 472: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	212, // 473: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	207, // 474: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	214, // 475: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	210, // 476: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	216, // 477: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	218, // 478: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	285, // 479: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	287, // 480: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	291, // 481: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	289, // 482: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	292, // 483: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	293, // 484: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	294, // 485: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	296, // 486: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	297, // 487: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	298, // 488: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	299, // 489: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	302, // 490: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	303, // 491: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	305, // 492: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	306, // 493: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	252, // 494: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	254, // 495: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	255, // 496: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	257, // 497: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	259, // 498: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	261, // 499: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	262, // 500: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	260, // 501: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	265, // 502: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	269, // 503: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	271, // 504: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	271, // 505: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	275, // 506: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	222, // 507: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	225, // 508: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	232, // 509: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	235, // 510: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	237, // 511: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	239, // 512: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	219, // 513: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	228, // 514: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	347, // 515: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	349, // 516: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	321, // 517: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	322, // 518: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	323, // 519: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	324, // 520: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	325, // 521: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	327, // 522: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	330, // 523: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	331, // 524: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	332, // 525: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	333, // 526: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	334, // 527: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	312, // 528: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	313, // 529: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	314, // 530: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	319, // 531: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	336, // 532: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	337, // 533: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	317, // 534: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	351, // 535: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	353, // 536: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	46,  // 537: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 538: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 539: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 540: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	223, // 541: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	46,  // 542: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 543: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 544: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	74,  // 545: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	46,  // 546: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	55,  // 547: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	46,  // 548: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 549: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 550: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	46,  // 551: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 552: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 553: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 554: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	55,  // 555: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	63,  // 556: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	63,  // 557: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	65,  // 558: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	63,  // 559: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 560: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	69,  // 561: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	81,  // 562: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	83,  // 563: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	85,  // 564: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	83,  // 565: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	89,  // 566: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	91,  // 567: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	95,  // 568: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	93,  // 569: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	100, // 570: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	98,  // 571: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	98,  // 572: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	102, // 573: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	104, // 574: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	76,  // 575: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	76,  // 576: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 577: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 578: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 579: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 580: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 581: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 582: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 583: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 584: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 585: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 586: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 587: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 588: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 589: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	106, // 590: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	55,  // 591: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	118, // 592: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	123, // 593: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	125, // 594: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	55,  // 595: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	131, // 596: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	135, // 597: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	135, // 598: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	135, // 599: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	137, // 600: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	55,  // 601: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	55,  // 602: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	55,  // 603: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	146, // 604: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	128, // 605: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	128, // 606: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	55,  // 607: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	148, // 608: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	114, // 609: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	150, // 610: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	116, // 611: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	155, // 612: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	155, // 613: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	157, // 614: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	55,  // 615: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	55,  // 616: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	55,  // 617: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	162, // 618: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	165, // 619: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	167, // 620: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	170, // 621: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	172, // 622: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	175, // 623: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	55,  // 624: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	180, // 625: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	183, // 626: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	185, // 627: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	185, // 628: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	185, // 629: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	192, // 630: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	55,  // 631: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	55,  // 632: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	55,  // 633: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	55,  // 634: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	55,  // 635: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	200, // 636: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	204, // 637: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	213, // 638: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	206, // 639: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	213, // 640: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	208, // 641: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	215, // 642: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	55,  // 643: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	217, // 644: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	55,  // 645: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	286, // 646: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	288, // 647: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	286, // 648: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	290, // 649: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	286, // 650: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	286, // 651: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	295, // 652: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	301, // 653: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	301, // 654: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	301, // 655: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	300, // 656: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	301, // 657: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	304, // 658: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	301, // 659: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	307, // 660: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	253, // 661: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	253, // 662: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	256, // 663: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	258, // 664: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	253, // 665: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	263, // 666: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	263, // 667: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	253, // 668: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	253, // 669: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	270, // 670: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	273, // 671: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	274, // 672: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	276, // 673: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	223, // 674: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	226, // 675: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	233, // 676: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	236, // 677: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	238, // 678: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	240, // 679: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	220, // 680: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	229, // 681: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	348, // 682: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	350, // 683: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	339, // 684: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 685: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 686: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 687: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 688: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	328, // 689: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	339, // 690: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 691: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 692: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 693: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 694: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 695: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 696: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	315, // 697: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	352, // 698: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	339, // 699: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 700: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	318, // 701: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	352, // 702: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	354, // 703: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	537, // [537:704] is the sub-list for method output_type
-	370, // [370:537] is the sub-list for method input_type
-	370, // [370:370] is the sub-list for extension type_name
-	370, // [370:370] is the sub-list for extension extendee
-	0,   // [0:370] is the sub-list for field type_name
+	279, // 301: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	366, // 302: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	282, // 303: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	283, // 304: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	366, // 305: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	366, // 306: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 307: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	367, // 308: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	367, // 309: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	366, // 310: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	366, // 311: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	366, // 312: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	281, // 313: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	281, // 314: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	296, // 315: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	283, // 316: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 317: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 318: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	367, // 319: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	367, // 320: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	367, // 321: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	367, // 322: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	366, // 323: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	284, // 324: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	367, // 325: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	284, // 326: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	308, // 327: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	309, // 328: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	310, // 329: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	367, // 330: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	308, // 331: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	367, // 332: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	316, // 333: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	366, // 334: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	366, // 335: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	308, // 336: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	367, // 337: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	326, // 338: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	329, // 339: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	340, // 340: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	311, // 341: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	367, // 342: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	139, // 343: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	310, // 344: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	340, // 345: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	340, // 346: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	366, // 347: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	366, // 348: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	366, // 349: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	311, // 350: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	341, // 351: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	342, // 352: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	343, // 353: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	345, // 354: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	335, // 355: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	366, // 356: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	344, // 357: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	366, // 358: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	346, // 359: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	346, // 360: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	311, // 361: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	358, // 362: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	309, // 363: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	356, // 364: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	355, // 365: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	357, // 366: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	309, // 367: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	316, // 368: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	320, // 369: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	366, // 370: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	3,   // 371: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 372: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	44,  // 373: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 374: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 375: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 376: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 377: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 378: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	73,  // 379: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	53,  // 380: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	54,  // 381: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 382: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 383: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 384: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 385: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 386: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 387: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 388: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 389: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	61,  // 390: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	62,  // 391: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	64,  // 392: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	66,  // 393: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	67,  // 394: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	68,  // 395: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	80,  // 396: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	82,  // 397: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	84,  // 398: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	86,  // 399: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	88,  // 400: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	90,  // 401: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	94,  // 402: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	92,  // 403: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	99,  // 404: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	96,  // 405: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	97,  // 406: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	101, // 407: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	103, // 408: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	75,  // 409: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	75,  // 410: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 411: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 412: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 413: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 414: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 415: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 416: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 417: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 418: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 419: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 420: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 421: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 422: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 423: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	105, // 424: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	109, // 425: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	117, // 426: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	122, // 427: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	124, // 428: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	129, // 429: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	130, // 430: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	132, // 431: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	133, // 432: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	134, // 433: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	136, // 434: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	142, // 435: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	143, // 436: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	144, // 437: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	145, // 438: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	126, // 439: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	127, // 440: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	151, // 441: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	147, // 442: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	113, // 443: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	149, // 444: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	115, // 445: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	153, // 446: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	154, // 447: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	154, // 448: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	158, // 449: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	159, // 450: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	160, // 451: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	161, // 452: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	164, // 453: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	166, // 454: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	169, // 455: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	171, // 456: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	174, // 457: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	178, // 458: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	179, // 459: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	182, // 460: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	184, // 461: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	196, // 462: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	197, // 463: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	191, // 464: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	193, // 465: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	194, // 466: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	195, // 467: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	198, // 468: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	198, // 469: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	199, // 470: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	203, // 471: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	211, // 472: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	205, // 473: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	212, // 474: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	207, // 475: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	214, // 476: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	210, // 477: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	216, // 478: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	218, // 479: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	285, // 480: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	287, // 481: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	291, // 482: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	289, // 483: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	292, // 484: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	293, // 485: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	294, // 486: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	296, // 487: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	297, // 488: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	298, // 489: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	299, // 490: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	302, // 491: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	303, // 492: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	305, // 493: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	306, // 494: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	252, // 495: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	254, // 496: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	255, // 497: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	257, // 498: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	259, // 499: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	261, // 500: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	262, // 501: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	260, // 502: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	265, // 503: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	269, // 504: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	271, // 505: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	271, // 506: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	275, // 507: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	222, // 508: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	225, // 509: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	232, // 510: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	235, // 511: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	237, // 512: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	239, // 513: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	219, // 514: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	228, // 515: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	347, // 516: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	349, // 517: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	321, // 518: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	322, // 519: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	323, // 520: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	324, // 521: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	325, // 522: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	327, // 523: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	330, // 524: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	331, // 525: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	332, // 526: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	333, // 527: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	334, // 528: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	312, // 529: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	313, // 530: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	314, // 531: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	319, // 532: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	336, // 533: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	337, // 534: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	317, // 535: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	351, // 536: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	353, // 537: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	46,  // 538: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 539: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 540: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 541: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	223, // 542: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	46,  // 543: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 544: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 545: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	74,  // 546: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	46,  // 547: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	55,  // 548: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	46,  // 549: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 550: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 551: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	46,  // 552: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 553: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 554: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 555: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	55,  // 556: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	63,  // 557: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	63,  // 558: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	65,  // 559: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	63,  // 560: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 561: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	69,  // 562: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	81,  // 563: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	83,  // 564: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	85,  // 565: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	83,  // 566: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	89,  // 567: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	91,  // 568: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	95,  // 569: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	93,  // 570: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	100, // 571: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	98,  // 572: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	98,  // 573: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	102, // 574: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	104, // 575: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	76,  // 576: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	76,  // 577: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 578: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 579: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 580: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 581: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 582: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 583: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 584: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 585: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 586: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 587: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 588: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 589: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 590: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	106, // 591: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	55,  // 592: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	118, // 593: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	123, // 594: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	125, // 595: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	55,  // 596: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	131, // 597: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	135, // 598: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 599: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 600: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	137, // 601: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	55,  // 602: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 603: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 604: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	146, // 605: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	128, // 606: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	128, // 607: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	55,  // 608: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	148, // 609: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	114, // 610: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	150, // 611: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	116, // 612: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	155, // 613: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	155, // 614: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	157, // 615: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	55,  // 616: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 617: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 618: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	162, // 619: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	165, // 620: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	167, // 621: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	170, // 622: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	172, // 623: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	175, // 624: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	55,  // 625: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	180, // 626: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	183, // 627: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	185, // 628: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 629: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 630: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	192, // 631: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	55,  // 632: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	55,  // 633: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	55,  // 634: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	55,  // 635: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	55,  // 636: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	200, // 637: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	204, // 638: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	213, // 639: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	206, // 640: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	213, // 641: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	208, // 642: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	215, // 643: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	55,  // 644: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	217, // 645: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	55,  // 646: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	286, // 647: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	288, // 648: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	286, // 649: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	290, // 650: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	286, // 651: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	286, // 652: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	295, // 653: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	301, // 654: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	301, // 655: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	301, // 656: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	300, // 657: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	301, // 658: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	304, // 659: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	301, // 660: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	307, // 661: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	253, // 662: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 663: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	256, // 664: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	258, // 665: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	253, // 666: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	263, // 667: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	263, // 668: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	253, // 669: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 670: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	270, // 671: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	273, // 672: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	274, // 673: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	276, // 674: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	223, // 675: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	226, // 676: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	233, // 677: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	236, // 678: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	238, // 679: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	240, // 680: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	220, // 681: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	229, // 682: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	348, // 683: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	350, // 684: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	339, // 685: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 686: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 687: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 688: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 689: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	328, // 690: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	339, // 691: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 692: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 693: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 694: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 695: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 696: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 697: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 698: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	352, // 699: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	339, // 700: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 701: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	318, // 702: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	352, // 703: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	354, // 704: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	538, // [538:705] is the sub-list for method output_type
+	371, // [371:538] is the sub-list for method input_type
+	371, // [371:371] is the sub-list for extension type_name
+	371, // [371:371] is the sub-list for extension extendee
+	0,   // [0:371] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }

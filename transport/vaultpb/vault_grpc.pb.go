@@ -5715,7 +5715,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Wallets signs Ethereum and Bitcoin transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
+// Wallets signs Ethereum, Bitcoin, Tron and Solana transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
 type WalletsClient interface {
 	// CreateWallet generates a wallet, or imports one. It needs the permission key.create, or key.import.
 	CreateWallet(ctx context.Context, in *CreateWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
@@ -5893,7 +5893,7 @@ func (c *walletsClient) WalletHistory(ctx context.Context, in *WalletHistoryRequ
 // All implementations must embed UnimplementedWalletsServer
 // for forward compatibility.
 //
-// Wallets signs Ethereum and Bitcoin transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
+// Wallets signs Ethereum, Bitcoin, Tron and Solana transactions under rules. A wallet is a key, so Keys suspends, revokes and destroys it.
 type WalletsServer interface {
 	// CreateWallet generates a wallet, or imports one. It needs the permission key.create, or key.import.
 	CreateWallet(context.Context, *CreateWalletRequest) (*WalletReply, error)

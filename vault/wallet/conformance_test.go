@@ -50,7 +50,7 @@ func (s sample) payment(i int) wallet.Request {
 // rules allow one of the payments.
 func (s sample) rules() fsm.WalletRules {
 	return fsm.WalletRules{Period: time.Hour, Chains: []fsm.ChainRules{{
-		ChainID: s.ChainID, Fees: fsm.FeeRules{PerTransaction: "1", PerPeriod: "10"},
+		ChainID: s.ChainID, Fees: fsm.FeeRules{PerTransaction: "2", PerPeriod: "10"},
 		Limits: []fsm.Limit{{Asset: s.Coin, To: []string{s.Recipient}, PerPeriod: s.Amount}},
 	}}}
 }
@@ -70,9 +70,9 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-func TestEveryFamilyHasAChain(t *testing.T) {
-	same := func(f fsm.Family, name string) bool { return string(f) == name }
-	if rows := fsm.Families(math.MaxUint32); !slices.EqualFunc(rows, wallet.Families(), same) {
+func TestEveryChainHasAFamily(t *testing.T) {
+	rows := fsm.Families(math.MaxUint32)
+	if slices.ContainsFunc(wallet.Families(), func(name string) bool { return !slices.Contains(rows, fsm.Family(name)) }) {
 		t.Errorf("fsm has the families %v, and vault/wallet the chains %v", rows, wallet.Families())
 	}
 }

@@ -16,6 +16,8 @@ type Request struct {
 	From   string // the sender, which is checked; empty: as the transaction or the path says
 	Path   string // of the sender in an HD wallet
 	ToPath string // of the recipient, if it is the wallet's own
+	// Recipients own the token accounts that are paid, on a chain whose transactions name only those. Other chains ignore them.
+	Recipients []string
 
 	Withdrawal   string
 	Confirmation fsm.Confirmation
@@ -41,6 +43,9 @@ func (r Request) Size() int {
 func (r Request) Check() error {
 	if given := max(len(r.Transaction), len(r.TypedData), len(r.Message), len(r.PSBT)); given == 0 || given != r.Size() {
 		return errors.New("give exactly one of transaction, typed_data, message and psbt")
+	}
+	if len(r.Recipients) > fsm.MaxPayments {
+		return errors.New("there are more recipients than a transaction can pay")
 	}
 	if len(r.PSBT) > 0 && r.From+r.Path+r.ToPath != "" {
 		return errors.New("from, path and to_path are for Ethereum; a PSBT has its own paths")
@@ -69,5 +74,6 @@ func (d *Decoded) Reaches(path hd.Path) {
 type Signed struct {
 	ID                           string // the transaction's hash or id, or the message's digest
 	Transaction, Signature, PSBT []byte
+	Text                         string // the transaction as the chain's nodes take it, unless that is 0x and hex, or a PSBT
 	Index                        uint64 // of the state that released it; a chain leaves it zero
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -27,16 +28,18 @@ type signFlags struct {
 
 	path, toPath, withdrawal, withdrawals string
 	issuedAt                              int64
+	recipients                            []string
 }
 
 func (s *signFlags) add(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&s.transaction, "transaction", "", "`file` with an Ethereum transaction, as the JSON of eth_signTransaction; - is stdin")
+	f.StringVar(&s.transaction, "transaction", "", "`file` with an Ethereum, Tron or Solana transaction; - is stdin")
 	f.StringVar(&s.typedData, "typed-data", "", "`file` with an EIP-712 message in JSON; - is stdin")
 	f.StringVar(&s.message, "message", "", "`file` with a plain message (EIP-191), which is signed byte for byte; - is stdin")
 	f.StringVar(&s.psbt, "psbt", "", "`file` with a Bitcoin PSBT, in binary, base64 or hex; - is stdin")
-	f.StringVar(&s.path, "path", "", "Ethereum: the sender's `path` in an HD wallet (default: 0/0)")
-	f.StringVar(&s.toPath, "to-path", "", "Ethereum: the recipient's `path`, if it is one of the wallet's own addresses")
+	f.StringVar(&s.path, "path", "", "Ethereum, Tron: the sender's `path` in an HD wallet (default: 0/0)")
+	f.StringVar(&s.toPath, "to-path", "", "Ethereum, Tron: the recipient's `path`, if it is one of the wallet's own addresses")
+	listflag.Var(f, &s.recipients, "recipient", "Solana: the `address` that owns a token account which is paid; repeatable")
 	f.StringVar(&s.withdrawal, "withdrawal-id", "", "single-use `id` of the withdrawal")
 	f.Int64Var(&s.issuedAt, "issued-at", 0, "when the second service confirmed the withdrawal, in Unix `seconds`")
 	f.StringVar(&s.signature, "confirmation", "", "`file` with the second service's signature, in binary, base64 or hex")
@@ -55,7 +58,7 @@ func (s *signFlags) request(e *cli.Env, name string) (*vaultpb.SignTransactionRe
 	if err = cmp.Or(err, cli.NotPrivate(s.input(), file, "the transaction to sign")); err != nil {
 		return nil, err
 	}
-	req, text := &vaultpb.SignTransactionRequest{Name: name, Path: s.path, ToPath: s.toPath}, textfile.Unmarked(file)
+	req, text := &vaultpb.SignTransactionRequest{Name: name, Path: s.path, ToPath: s.toPath, Recipients: s.recipients}, textfile.Unmarked(file)
 	switch {
 	case len(file) == 0:
 		return nil, cli.BadArgument(s.input()+" is empty", "")
@@ -110,8 +113,11 @@ func signCommand(e *cli.Env) *cobra.Command {
 	c.Long = `Sign a transaction or a message. The command prints an Ethereum transaction or a message's signature in hex, and a PSBT in
 base64. For Bitcoin, --field hex prints the finished transaction. Nothing is broadcast.
 
+An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction is the JSON that TronWeb or a node has built, or its
+raw_data_hex, and is printed in hex. A Solana transaction is read and printed in base64.
+
 It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. You can always run it
-again: the same transaction counts once.`
+again: the same transaction counts once. On Tron and Solana, one that you have built again is another payment.`
 	flags.add(c)
 	c.Flags().StringVar(&reason, "reason", "", "reason to show to approvers, if the transfer needs them")
 	c.Flags().StringVar(&out, "out", "", "output `file`, in which a PSBT is binary")
@@ -124,6 +130,9 @@ func showSigned(e *cli.Env, reply *vaultpb.SignTransactionReply, out string) err
 	file := []byte(text)
 	if psbt := reply.GetPsbt(); len(psbt) > 0 {
 		inHex, text, file = strings.TrimPrefix(inHex, "0x"), base64.StdEncoding.EncodeToString(psbt)+"\n", psbt
+	}
+	if native := reply.GetText(); native != "" {
+		inHex, text, file = fmt.Sprintf("%x", reply.GetTransaction()), native+"\n", []byte(native+"\n")
 	}
 	if out != "" {
 		if err := e.WriteOutput(out, file); err != nil || out == cli.StandardStream {
