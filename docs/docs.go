@@ -31,7 +31,8 @@ var Contents = []Section{
 		"aws-kms", "aws-xks", "tang",
 	}},
 	{"Guides: access and approvals", "guides", []string{
-		"onboarding", "contexts", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "passkeys", "from-vault",
+		"onboarding", "contexts", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "passkeys", "policy",
+		"from-vault",
 	}},
 	{"Guides: audit", "guides", []string{
 		"audit", "auditor", "reports", "compliance", "syslog", "siem",

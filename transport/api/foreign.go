@@ -19,10 +19,8 @@ func (s clusterServer) TrustAuthority(ctx context.Context, r *vaultpb.TrustAutho
 		if a.GetProvider() != nil {
 			trust = s.trustProvider(a.GetProvider())
 		}
-		index, err := trust(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.TrustAuthority{Reason: r.GetReason(), Returning: r.GetReturning(), Authority: fsm.ForeignAuthority{
-			Name: a.GetName(), Certificates: a.GetCertificates(), Match: a.GetMatch(), Identity: a.GetIdentity(), Groups: a.GetGroups(), MaxLife: duration(a.GetMaxLife()),
-			Provider: providerFromPB(a.GetProvider()),
-		}})
+		order := fsm.TrustAuthority{Reason: r.GetReason(), Returning: r.GetReturning(), Authority: foreignFromPB(a)}
+		index, err := trust(ctx, c, fsm.RequestID(r.GetRequestId()), order)
 		return &vaultpb.OrderReply{Index: index}, err
 	})
 }
@@ -62,6 +60,13 @@ func (s clusterServer) ListTrusted(ctx context.Context, r *vaultpb.ListTrustedRe
 		}
 		return &vaultpb.ListTrustedReply{Items: items, Index: state.Applied()}, nil
 	})
+}
+
+func foreignFromPB(a *vaultpb.ForeignAuthority) fsm.ForeignAuthority {
+	return fsm.ForeignAuthority{
+		Name: a.GetName(), Certificates: a.GetCertificates(), Match: a.GetMatch(), Identity: a.GetIdentity(), Groups: a.GetGroups(),
+		MaxLife: duration(a.GetMaxLife()), Provider: providerFromPB(a.GetProvider()),
+	}
 }
 
 func foreignToPB(a fsm.ForeignAuthority) *vaultpb.ForeignAuthority {

@@ -50,6 +50,7 @@ const (
 	ExitNotVerified = 9
 	ExitExists      = 10
 	ExitAlerts      = 11 // of conclave alerts, and of no kind: some are raised
+	ExitDrift       = 12 // of conclave apply --check, and of no kind: the cluster differs from the file
 )
 
 type row struct {

@@ -191,19 +191,30 @@ func (i Issuer) Imported() bool {
 	return slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return v.Imported })
 }
 
+// NormalTemplate checks a template, and fills in its defaults. longest is the maximum lifetime that the CA's class allows.
+func NormalTemplate(t fsm.Template, issues fsm.Issues, longest time.Duration) (fsm.Template, error) {
+	f, known := formats[issues]
+	if !known {
+		return t, invalid("this release knows no templates for a CA that issues %.20q", issues)
+	}
+	if t.Revision = 0; t.Life == 0 {
+		t.Life = min(f.life, cmp.Or(t.MaxLife, longest))
+	}
+	t.MaxLife = cmp.Or(t.MaxLife, t.Life)
+	if err := cmp.Or(f.template(t), checkKeyType(t, issues)); err != nil {
+		return t, invalid("template %.64s: %w", t.Name, err)
+	}
+	return t, nil
+}
+
 // SetTemplate makes a template, or replaces it.
 func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, t fsm.Template) (Issuer, error) {
 	i, err := k.find(ctx, c, fsm.ActionOf(fsm.SetTemplate{}), name, "", nil)
 	if err != nil {
 		return Issuer{}, err
 	}
-	f := formats[i.Record.Issues]
-	if t.Revision = 0; t.Life == 0 {
-		t.Life = min(f.life, cmp.Or(t.MaxLife, i.longest()))
-	}
-	t.MaxLife = cmp.Or(t.MaxLife, t.Life)
-	if err := cmp.Or(f.template(t), checkKeyType(t, i.Record.Issues)); err != nil {
-		return Issuer{}, invalid("template %.64s: %w", t.Name, err)
+	if t, err = NormalTemplate(t, i.Record.Issues, i.longest()); err != nil {
+		return Issuer{}, err
 	}
 	if i.Record.Issues == fsm.IssuesX509 && newerNames(t) {
 		const what = "a template with a repeated or uncommon subject attribute, or a pattern for upn:, subject:, dn:, rid: or other:,"

@@ -55,6 +55,9 @@ func Run(ctx context.Context, d Deps, args []string) int {
 	if errors.Is(err, ErrAlerts) {
 		return kind.ExitAlerts
 	}
+	if errors.Is(err, ErrDrift) {
+		return kind.ExitDrift
+	}
 	if !env.started && kind.Of(err) != kind.InvalidArgument { // refused before any command ran: flags, arguments
 		err = kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
@@ -211,3 +214,6 @@ func needsSubcommand(c *cobra.Command, args []string) error {
 
 // ErrAlerts ends the program with kind.ExitAlerts. Nothing has failed, so it is not printed.
 var ErrAlerts = errors.New("alerts are raised")
+
+// ErrDrift ends the program with kind.ExitDrift. The plan has said what differs, so it is not printed.
+var ErrDrift = errors.New("the cluster differs from the file")

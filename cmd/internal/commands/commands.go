@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/integrations"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/policy"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/wallet"
 )
 
@@ -22,7 +23,7 @@ import (
 func With(more func(*cli.Env) []*cobra.Command) func(*cli.Env) []*cobra.Command {
 	return func(e *cli.Env) []*cobra.Command {
 		all := slices.Concat(
-			keys.Commands(e), ca.Commands(e), wallet.Commands(e), access.Commands(e), audit.Commands(e),
+			keys.Commands(e), policy.Commands(e), ca.Commands(e), wallet.Commands(e), access.Commands(e), audit.Commands(e),
 			cluster.Commands(e), credentials.Commands(e), integrations.Commands(e),
 		)
 		if more != nil {

@@ -31,6 +31,9 @@ var ErrDocuments = errors.New("the file has more than one document")
 
 var errValues = fmt.Errorf("the file has more than %d names and values; split it", maxValues)
 
+// TooLarge reports whether a file was refused because it has too many values for one tree. DecodeList may still read it.
+func TooLarge(err error) bool { return errors.Is(err, errValues) }
+
 // Parse returns the top value of a file in UTF-8 or UTF-16, or nil if it has none. Valid JSON is parsed as JSON.
 func Parse(file []byte) (*yaml.Node, error) {
 	text := textfile.Unmarked(file)

@@ -148,6 +148,9 @@ func (f providerFlags) fill(e *cli.Env, a *vaultpb.ForeignAuthority, given func(
 	return nil
 }
 
+// ReadProviderSecret reads a secret's file as provider add does.
+func ReadProviderSecret(e *cli.Env, path string) (string, error) { return readProviderSecret(e, path) }
+
 // readProviderSecret reads a file with only the secret, or the JSON file that Google offers for a client.
 func readProviderSecret(e *cli.Env, path string) (string, error) {
 	if path == "" {

@@ -5,140 +5,93 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// applier makes keys what a manifest says.
-type applier struct {
+// Applier makes keys what a manifest says.
+type Applier struct {
 	batch
-	client              *client.Client
-	classes             map[string]*vaultpb.Class
-	path, reason        string
-	dryRun, allowRights bool
+	Reason               string
+	DryRun, ChangeRights bool
+	Policy               *Policy // nil: the file has only keys
+
+	client  *client.Client
+	classes map[string]*vaultpb.Class // as they will be
+	grants  func() (*vaultpb.ListGrantsReply, error)
+}
+
+// Policy is what the other sections of a file mean for its keys.
+type Policy struct {
+	// Classes are those that the file creates or changes.
+	Classes map[string]*vaultpb.Class
+	// MayLeave reports whether a key may move out of the class that a deny rule names.
+	MayLeave func(deny *vaultpb.Grant) bool
 }
 
 // step is the plan for one key, and then its result.
 type step struct {
 	keyResult
 	Action  string       `json:"action"` // create or update
-	Changes []difference `json:"changes"`
+	Changes []Difference `json:"changes"`
 
 	want  keySpec
 	have  *keySpec                  // nil: the key does not exist
 	edit  *vaultpb.UpdateKeyRequest // all changes but class and limit
 	still []*vaultpb.StillAdmitted
 	doubt string // why the key may not be the one that is meant
+
+	missing   error        // it does not exist, and apply cannot create it
+	first     *keySpec     // the part of want that only restricts, until it is written; nil: there is none
+	unchecked bool         // its new class was not in the cluster when the plan was made
+	written   *vaultpb.Key // as write left it
 }
+
+// Difference is one line of a plan.
+type Difference = difference
 
 type difference struct {
 	Field  string `json:"field"`
 	Change string `json:"change"`
 	Rights bool   `json:"rights"` // it changes who may do what with a key that exists
+	Widens bool   `json:"widens"` // it allows, or may allow, something that is not allowed now
 }
 
-func applyCommand(e *cli.Env) *cobra.Command {
-	var a applier
-	c := &cobra.Command{
-		Use: "apply", Short: "Create and update keys from a YAML file", Args: cobra.NoArgs,
-		Long: "Create and update keys from a YAML file. The command shows its plan and asks for confirmation. If you run it again, it makes " +
-			"only the remaining changes.\n\n" +
-			"It never destroys a key, and does not change keys or fields that the file omits. conclave help bulk describes the format, and " +
-			"conclave export writes such a file.",
-		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			a.client = c
-			return a.run(cmd.Context())
-		}),
-	}
-	a.flags(e, c)
-	f := c.Flags()
-	f.StringVarP(&a.path, "file", "f", "", "YAML or JSON `file`; - is stdin")
-	f.BoolVar(&a.dryRun, "dry-run", false, "only show the plan")
-	f.BoolVar(&a.allowRights, "change-rights", false,
-		"with --yes: also change the users, class, usage limit and exportability of existing keys")
-	f.StringVar(&a.reason, "reason", "", "reason to record in the log when keys move to another class")
-	cli.Required(c, "file")
-	return c
-}
+// WidensMark ends each line of a plan that widens access.
+const WidensMark = " (widens access)"
 
-func (a *applier) run(ctx context.Context) error {
-	e := a.env
-	text, err := e.ReadInput(a.path, maxManifest, "several files, for example one for each --prefix of conclave export")
-	if err != nil {
-		return err
+// String is the line as a plan shows it, below the name of what changes.
+func (d difference) String() string {
+	mark, end := " ", ""
+	if d.Rights {
+		mark = "!"
 	}
-	restore := cli.CollectEarly()
-	m, err := parseManifest(text)
-	restore()
-	if err != nil {
-		return cli.BadArgument(a.path+": "+err.Error(), "conclave help bulk")
+	if d.Widens {
+		end = WidensMark
 	}
-	steps, err := a.plan(ctx, m)
-	if err != nil {
-		return fmt.Errorf("%w; nothing was done", err)
-	}
-	diff, created, rights := describePlan(steps)
-	summary := fmt.Sprintf("Keys: %d to create, %d to update (%d with other rights), %d unchanged.", created, len(steps)-created, rights, len(m.Keys)-len(steps))
-	if e.Structured() { // stdout is for the object, and a person must still see the plan before the question
-		_, err = fmt.Fprint(e.Deps.Stderr, cli.PrintableLines(diff))
-	} else {
-		err = e.WriteText(cli.PrintableLines(diff))
-	}
-	switch {
-	case err != nil:
-	case a.dryRun || len(steps) == 0:
-		e.Say("%s", summary)
-	case rights > 0 && !a.allowRights && (e.Flags.Yes || !e.Person()):
-		err = cli.BadArgument("the lines marked ! change rights, which needs separate confirmation; nothing was done",
-			"the same command with --yes --change-rights to confirm")
-	default:
-		if err = e.Decide(ctx, summary); err == nil {
-			err = a.carryOut(ctx, steps)
-		}
-	}
-	if e.Structured() {
-		err = cmp.Or(err, e.Print(map[string]any{"items": steps, "unchanged": len(m.Keys) - len(steps)}))
-	}
-	return err
-}
-
-func describePlan(steps []*step) (diff string, created, rights int) {
-	var b strings.Builder
-	for _, s := range steps {
-		mark := "~"
-		if s.have == nil {
-			mark, created = "+", created+1
-		}
-		if slices.ContainsFunc(s.Changes, func(d difference) bool { return d.Rights }) {
-			rights++
-		}
-		fmt.Fprintf(&b, "%s %s\n", mark, s.Name)
-		for _, d := range s.Changes {
-			if mark = " "; d.Rights {
-				mark = "!"
-			}
-			fmt.Fprintf(&b, "  %s %s: %s\n", mark, d.Field, cli.OneLine(d.Change))
-		}
-	}
-	return b.String(), created, rights
+	return fmt.Sprintf("  %s %s: %s%s\n", mark, d.Field, cli.OneLine(d.Change), end)
 }
 
 // plan returns a step for each key that differs from its description. It writes nothing.
-func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
+func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	if err := catchUp(ctx, a.client); err != nil {
 		return nil, err
 	}
@@ -150,6 +103,12 @@ func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	for _, class := range classes.GetItems() {
 		a.classes[class.GetName()] = class
 	}
+	if a.Policy != nil {
+		maps.Copy(a.classes, a.Policy.Classes)
+	}
+	a.grants = sync.OnceValues(func() (*vaultpb.ListGrantsReply, error) {
+		return impact.AllGrants(ctx, a.client, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
+	})
 	var users []string
 	steps := make([]*step, len(m.Keys))
 	for i, want := range m.Keys {
@@ -159,7 +118,9 @@ func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 		return nil, err
 	}
 	slices.Sort(users)
-	warnOfStrangers(a.env, ctx, a.client, []*vaultpb.Label{usersLabel(slices.Compact(users))})
+	if a.Policy == nil { // else the file may bring the providers
+		warnOfStrangers(a.env, ctx, a.client, []*vaultpb.Label{usersLabel(slices.Compact(users))})
+	}
 	err = a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultOpen, "", a.planKey(ctx, steps[i])) })
 	a.sayFailures(steps)
 	for _, s := range steps {
@@ -167,11 +128,11 @@ func (a *applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 			a.env.Say("warning: %s", s.doubt)
 		}
 	}
-	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 }), err
+	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 && s.missing == nil }), err
 }
 
 // sayFailures lists the keys that failed. A single one is named by the command's error.
-func (a *applier) sayFailures(steps []*step) {
+func (a *Applier) sayFailures(steps []*step) {
 	if failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return s.Result != resultFailed }); len(failed) > 1 {
 		for _, s := range failed {
 			a.env.Say("%s: %s", s.Name, s.Detail)
@@ -181,16 +142,25 @@ func (a *applier) sayFailures(steps []*step) {
 
 func conflict(why string) error { return kind.New(kind.Conflict, why, nil) }
 
-func (a *applier) planKey(ctx context.Context, s *step) error {
+// lacks stops a file of keys. It does not stop a policy, because a wallet needs the policy's groups and lists before it can be created.
+func (a *Applier) lacks(s *step, why string) error {
+	if a.Policy == nil {
+		return conflict(why)
+	}
+	s.missing = conflict(why)
+	return nil
+}
+
+func (a *Applier) planKey(ctx context.Context, s *step) error {
 	reply, err := a.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name})
 	have, want := specOf(reply.GetKey()), &s.want
 	switch {
 	case kind.Of(err) == kind.NotFound && !want.kind().Applied:
-		return conflict(cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
+		return a.lacks(s, cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
 	case kind.Of(err) == kind.NotFound && want.Imported && want.kind().Marks.Derivation != fsm.DerivationNone:
-		return conflict("it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
+		return a.lacks(s, "it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
 	case kind.Of(err) == kind.NotFound && want.Imported:
-		return conflict("it is marked as imported, so it cannot be generated: run conclave key import first")
+		return a.lacks(s, "it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
 		s.Action, want.Class = "create", cmp.Or(want.Class, new(fsm.ClassStandard))
 	case err != nil:
@@ -243,25 +213,102 @@ func (a *applier) planKey(ctx context.Context, s *step) error {
 		return cli.BadArgument(misfit.Error(), "")
 	case misfit != nil:
 		return conflict(misfit.Error())
-	case s.have == nil || !differs(have.Class, want.Class):
+	case s.have == nil:
+		return nil
+	case !differs(have.Class, want.Class):
+		s.first = s.restrictions(false)
 		return nil
 	}
-	check, err := a.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: s.Name, Class: &vaultpb.Class{Name: *want.Class}})
+	return a.planMove(ctx, s)
+}
+
+// planMove plans the move of a key to another class.
+func (a *Applier) planMove(ctx context.Context, s *step) (err error) {
+	from, to := *s.have.Class, *s.want.Class
+	var check *vaultpb.CheckClassReply
+	if s.unchecked = a.Policy != nil && a.Policy.Classes[to] != nil; s.unchecked {
+		is, was := api.ClassOf(a.classes[to]), api.ClassOf(a.classes[from])
+		check = &vaultpb.CheckClassReply{Raised: fsm.Raised(is, was), Lowered: fsm.Lowered(is, was)}
+	} else if check, err = a.checkMove(ctx, s); err != nil {
+		return err
+	}
+	lowered := check.GetLowered()
+	guarded := len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) > 0
+	switch {
+	case guarded && a.Policy == nil && (a.DryRun || !a.ChangeRights):
+		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+s.seeMove(), nil)
+	case len(check.GetBreaks())+len(check.GetFollows()) > 0:
+		return s.errByHand()
+	case len(lowered) > 0 && !guarded && a.Reason == "" && !a.DryRun:
+		return cli.BadArgument("its new class lowers "+strings.Join(lowered, ", ")+", which needs --reason", "")
+	}
+	grants, err := a.grants()
 	if err != nil {
 		return err
 	}
-	lowered, see := check.GetLowered(), fmt.Sprintf(": see conclave key set-class %s %s --dry-run", s.Name, *want.Class)
-	switch {
-	case len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) > 0:
-		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+see, nil)
-	case len(check.GetBreaks())+len(check.GetFollows()) > 0:
-		return conflict("it does not fit its new class, or would be rotated or deactivated at once, so move it by hand" + see)
-	case len(lowered) > 0 && a.reason == "" && !a.dryRun:
-		return cli.BadArgument("its new class lowers "+strings.Join(lowered, ", ")+", which needs --reason", "")
+	var leaves, gains []string
+	for _, g := range grants.GetItems() {
+		switch scope := fsm.Scope(g.GetPath()); {
+		case !g.GetDeny() && scope == fsm.ScopeOfClass(to):
+			gains = append(gains, g.GetId())
+		case !g.GetDeny() || scope != fsm.ScopeOfClass(from):
+		case a.Policy != nil && !a.Policy.MayLeave(g):
+			return conflict(fmt.Sprintf("in class %s it would escape deny %s, which is not in the file: add that deny, or pass --lift %[2]s",
+				to, g.GetId()))
+		default:
+			leaves = append(leaves, g.GetId())
+		}
 	}
 	s.list("controls", true, "raise", check.GetRaised())
-	s.list("controls", true, "lower", lowered)
+	s.widening("controls", "lower", lowered)
+	s.widening("denies", "leave", leaves)
+	s.widening("grants", "come under", gains)
+	s.first = s.restrictions(len(lowered)+len(leaves)+len(gains) == 0)
 	return nil
+}
+
+func (a *Applier) checkMove(ctx context.Context, s *step) (*vaultpb.CheckClassReply, error) {
+	return a.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: s.Name, Class: &vaultpb.Class{Name: *s.want.Class}})
+}
+
+func (s *step) seeMove() string {
+	return fmt.Sprintf(": see conclave key set-class %s %s --dry-run", s.Name, *s.want.Class)
+}
+
+func (s *step) errByHand() error {
+	return conflict("it does not fit its new class, or would be rotated or deactivated at once, so move it by hand" + s.seeMove())
+}
+
+// restrictions returns the part of a step that only takes rights away, or nil. moves says that the change of class belongs to it.
+func (s *step) restrictions(moves bool) *keySpec {
+	have, want := s.have, s.want
+	part := keySpec{Name: want.Name, Algorithm: want.Algorithm}
+	if moves {
+		part.Class = want.Class
+	}
+	if lose := cli.Except(have.Users, cli.ShortNames(want.Users)); want.Users != nil && len(lose) > 0 {
+		part.Users = cli.Except(have.Users, lose)
+	}
+	if differs(have.Exportable, want.Exportable) {
+		part.Exportable = want.Exportable
+	}
+	inItsClass := moves || !differs(have.Class, want.Class) // the present class may not admit the limit
+	if inItsClass && differs(have.Limit, want.Limit) && !want.Limit.looser(have.Limit) {
+		part.Limit = want.Limit
+	}
+	if part.Class == nil && part.Users == nil && part.Exportable == nil && part.Limit == nil {
+		return nil
+	}
+	return &part
+}
+
+// looser compares two limits as the budgets of classes are compared. A limit without a period counts for ever.
+func (l *limitSpec) looser(was *limitSpec) bool {
+	class := func(l *limitSpec) fsm.Class {
+		period := cmp.Or(time.Duration(l.Per), math.MaxInt64)
+		return fsm.Class{Exact: l.Exact, Budget: fsm.Budget{Operations: l.Operations, Bytes: l.Bytes, Period: period}}
+	}
+	return was != nil && len(fsm.Lowered(class(l), class(was))) > 0
 }
 
 func alive(v *vaultpb.KeyVersion) bool { return !strings.HasPrefix(v.GetState(), "destroyed") }
@@ -291,7 +338,7 @@ func (s *step) compare(have keySpec) {
 	}
 	wanted := cli.ShortNames(want.Users)
 	if gain, lose := cli.Except(wanted, have.Users), cli.Except(have.Users, wanted); want.Users != nil && len(gain)+len(lose) > 0 {
-		s.list("users", true, "add", gain)
+		s.widening("users", "add", gain)
 		s.list("users", true, "remove", lose)
 		edit.SetLabels = append(edit.SetLabels, usersLabel(want.Users))
 	}
@@ -312,7 +359,9 @@ func (s *step) compare(have keySpec) {
 		edit.NeverExportable = true
 		s.Changes[len(s.Changes)-1].Change += ", for good"
 	}
-	changed(s, "limit", true, have.Limit, want.Limit)
+	if changed(s, "limit", true, have.Limit, want.Limit) {
+		s.Changes[len(s.Changes)-1].Widens = want.Limit.looser(have.Limit)
+	}
 }
 
 // changed notes a field that differs, and reports whether it does.
@@ -324,37 +373,33 @@ func changed[T comparable](s *step, field string, rights bool, have, want *T) bo
 	if was, _ := cli.Encode(have); s.have != nil && have != nil {
 		text = fmt.Appendf(nil, "%s -> %s", was, text)
 	}
-	s.Changes = append(s.Changes, difference{field, string(text), rights && s.have != nil})
+	s.Changes = append(s.Changes, Difference{Field: field, Change: string(text), Rights: rights && s.have != nil})
 	return true
 }
 
 // list notes what happens to items, if there are any, and returns them.
 func (s *step) list(field string, rights bool, verb string, items []string) []string {
 	if len(items) > 0 {
-		s.Changes = append(s.Changes, difference{field, verb + " " + strings.Join(items, ", "), rights && s.have != nil})
+		s.Changes = append(s.Changes, Difference{Field: field, Change: verb + " " + strings.Join(items, ", "), Rights: rights && s.have != nil})
 	}
 	return items
+}
+
+// widening is list for what gives access.
+func (s *step) widening(field, verb string, items []string) {
+	if len(s.list(field, true, verb, items)) > 0 {
+		s.Changes[len(s.Changes)-1].Widens = true
+	}
 }
 
 func usersLabel(users []string) *vaultpb.Label {
 	return &vaultpb.Label{Name: fsm.UsersLabel, Value: strings.Join(users, ",")}
 }
 
-func (a *applier) carryOut(ctx context.Context, steps []*step) error {
-	err := a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultDone, "", a.write(ctx, steps[i])) })
-	a.sayFailures(steps)
-	results := make([]keyResult, len(steps))
-	for i, s := range steps {
-		results[i] = s.keyResult
-		warnStillAdmitted(a.env, s.Name, s.still)
-	}
-	return a.sumUp(results, err, "the same command again: it plans only what is left")
-}
-
 var errOvertaken = conflict("somebody changed it after the plan was made")
 
 // write carries out one step. Users come last, so that nobody gets a key before its class and limit hold.
-func (a *applier) write(ctx context.Context, s *step) (err error) {
+func (a *Applier) write(ctx context.Context, s *step) (err error) {
 	c, want, edit := a.client, s.want, s.edit
 	var reply *vaultpb.KeyReply
 	if s.have == nil {
@@ -377,13 +422,20 @@ func (a *applier) write(ctx context.Context, s *step) (err error) {
 	}
 	users := cli.UsersOf(reply.GetKey())
 	if err == nil && differs(new(reply.GetKey().GetClass()), want.Class) {
-		reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: a.reason})
+		if s.unchecked {
+			if check, err := a.checkMove(ctx, s); err != nil {
+				return err
+			} else if len(check.GetBreaks())+len(check.GetFollows()) > 0 {
+				return s.errByHand()
+			}
+		}
+		reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: a.Reason})
 	}
 	if l := want.Limit; err == nil && differs(specOf(reply.GetKey()).Limit, l) {
 		limit := &vaultpb.UseLimit{Operations: l.Operations, Bytes: l.Bytes, Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
 		reply, err = c.SetBudget(ctx, &vaultpb.SetBudgetRequest{Name: s.Name, Limit: limit})
 	}
-	if err != nil || proto.Size(edit) == 0 {
+	if s.written = reply.GetKey(); err != nil || proto.Size(edit) == 0 {
 		return err
 	}
 	if !slices.Equal(users, cli.UsersOf(reply.GetKey())) {
@@ -391,6 +443,6 @@ func (a *applier) write(ctx context.Context, s *step) (err error) {
 	}
 	edit.Name, edit.Revision = s.Name, reply.GetKey().GetRevision()
 	reply, err = c.UpdateKey(ctx, edit)
-	s.still = reply.GetStillAdmitted()
+	s.written, s.still = reply.GetKey(), reply.GetStillAdmitted()
 	return err
 }

@@ -58,7 +58,7 @@ func FuzzManifestsAndResultsNeverPanic(f *testing.F) {
 // A user loses the key while somebody reads the plan. The plan must not give it back.
 func TestAnOldPlanIsRefused(t *testing.T) {
 	c, ctx := transporttest.Start(t).Client(nil), t.Context()
-	a := applier{batch: batch{env: &cli.Env{}, parallel: 1}, client: c}
+	a := Applier{batch: batch{env: &cli.Env{}, parallel: 1}, client: c}
 	_, created := c.CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: "a", Algorithm: "ed25519", Labels: []*vaultpb.Label{usersLabel([]string{"thief"})}})
 	steps, planned := a.plan(ctx, manifest{[]keySpec{{Name: "a", Algorithm: "ed25519", Users: []string{"thief", "app"}}}})
 	_, taken := c.UpdateKey(ctx, &vaultpb.UpdateKeyRequest{Name: "a", RemoveLabels: []string{"users"}})

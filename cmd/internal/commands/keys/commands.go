@@ -11,7 +11,7 @@ func Commands(e *cli.Env) []*cobra.Command {
 	return []*cobra.Command{
 		keyCommand(e), classCommand(e), signCommand(e), verifyCommand(e), macCommand(e),
 		verifyMacCommand(e), encryptCommand(e), decryptCommand(e), rewrapCommand(e), dataKeyCommand(e),
-		agreeCommand(e), encapsulateCommand(e), decapsulateCommand(e), pgpCommand(e), applyCommand(e),
-		exportCommand(e), bulkCommand(e), lockdownCommand(e), incidentCommand(e),
+		agreeCommand(e), encapsulateCommand(e), decapsulateCommand(e), pgpCommand(e),
+		bulkCommand(e), lockdownCommand(e), incidentCommand(e),
 	}
 }

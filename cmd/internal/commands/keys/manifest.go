@@ -96,28 +96,28 @@ func (s keySpec) kind() *fsm.KeyKind {
 	return advice.KindOf(&vaultpb.Key{Issues: s.Issues, Wallet: s.Wallet})
 }
 
-func exportCommand(e *cli.Env) *cobra.Command {
-	query := &vaultpb.ListKeysRequest{}
-	c := &cobra.Command{
-		Use: "export", Short: "Describe keys in the YAML that apply reads, without key material", Args: cobra.NoArgs,
-		Example: "  conclave export --prefix payments/ -o yaml >keys.yaml",
-		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			m := manifest{Keys: []keySpec{}}
-			add := func(k *vaultpb.Key) {
-				if is := advice.KindOf(k); is.Described {
-					m.Keys = append(m.Keys, specOf(k))
-				} else if !is.Known() {
-					e.Say("warning: key %s is left out, because it is %s", k.GetName(), is.Noun)
-				}
-			}
-			if err := eachSelected(cmd, c, query, add); err != nil {
-				return err
-			}
-			return m.print(e)
-		}),
+// Spec is a key in a file.
+type Spec = keySpec
+
+// Issuer returns what the key issues, if it is a CA, and its class if the file names one.
+func (s keySpec) Issuer() (issues, class string) {
+	return string(s.command().Issues), *cmp.Or(s.Class, new(""))
+}
+
+// Export prints the keys that the flags of cli.ListFilter select, after the given other sections of the file.
+func Export(e *cli.Env, cmd *cobra.Command, c *client.Client, query *vaultpb.ListKeysRequest, sections cli.Object) error {
+	m := manifest{Keys: []keySpec{}}
+	add := func(k *vaultpb.Key) {
+		if is := advice.KindOf(k); is.Described {
+			m.Keys = append(m.Keys, specOf(k))
+		} else if !is.Known() {
+			e.Say("warning: key %s is left out, because it is %s", k.GetName(), is.Noun)
+		}
 	}
-	cli.ListFilter(e, c, query)
-	return c
+	if err := eachSelected(cmd, c, query, add); err != nil {
+		return err
+	}
+	return m.print(e, sections)
 }
 
 // PrintManifest describes keys as export does.
@@ -126,18 +126,28 @@ func PrintManifest(e *cli.Env, keys []*vaultpb.Key) error {
 	for _, k := range keys {
 		m.Keys = append(m.Keys, specOf(k))
 	}
-	return m.print(e)
+	return m.print(e, nil)
 }
 
-func (m manifest) print(e *cli.Env) error {
+func (m manifest) print(e *cli.Env, sections cli.Object) (err error) {
 	if !e.Structured() {
 		e.Flags.Output = cli.FormatYAML
 	}
 	if e.Flags.Output != cli.FormatYAML || e.Flags.Field != "" || len(m.Keys) == 0 {
-		return e.Print(m)
+		keys, err := cli.DocumentOf(m)
+		if err != nil {
+			return err
+		}
+		return e.Print(slices.Concat(sections, keys))
 	}
 	const head = "keys:\n"
-	all := []byte(head)
+	var all []byte
+	if len(sections) > 0 {
+		if all, err = cli.EncodeYAML(sections); err != nil {
+			return err
+		}
+	}
+	all = append(all, head...)
 	for one := range slices.Chunk(m.Keys, 1) { // the encoder holds some 30 KiB for each key of a document
 		o, err := cli.DocumentOf(manifest{one})
 		if err != nil {
@@ -152,8 +162,11 @@ func (m manifest) print(e *cli.Env) error {
 	return e.WriteExact(string(all))
 }
 
-// maxManifest is enough for 100,000 keys.
-const maxManifest = 32 << 20
+// ParseSpecs reads a file that has only keys, however many they are.
+func ParseSpecs(text []byte) ([]Spec, error) {
+	m, err := parseManifest(text)
+	return m.Keys, err
+}
 
 // parseManifest is strict: a misspelt or empty field must not pass for one that was left out.
 func parseManifest(text []byte) (m manifest, err error) {
@@ -164,17 +177,22 @@ func parseManifest(text []byte) (m manifest, err error) {
 	if m.Keys == nil {
 		return m, errors.New("it must be one YAML document with a list named keys")
 	}
+	return m, ValidSpecs(m.Keys)
+}
+
+// ValidSpecs checks the keys of a file without asking a cluster.
+func ValidSpecs(all []Spec) error {
 	seen := map[string]bool{}
-	for i, s := range m.Keys {
+	for i, s := range all {
 		if err := s.validate(); err != nil {
-			return m, fmt.Errorf("key %d (%.80s): %w", i+1, s.Name, err)
+			return fmt.Errorf("key %d (%.80s): %w", i+1, s.Name, err)
 		}
 		if seen[s.Name] {
-			return m, fmt.Errorf("key %s is described twice", s.Name)
+			return fmt.Errorf("key %s is described twice", s.Name)
 		}
 		seen[s.Name] = true
 	}
-	return m, nil
+	return nil
 }
 
 func (s keySpec) validate() error {

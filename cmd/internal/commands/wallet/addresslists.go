@@ -150,10 +150,8 @@ func (l *listChange) run(ctx context.Context, e *cli.Env) (err error) {
 	if l.kind.Deny {
 		tighter, looser = add, remove
 	}
-	for piece := range slices.Chunk(tighter, fsm.MaxChangedAddresses) {
-		if err := l.send(ctx, !l.kind.Deny, "", piece); err != nil {
-			return err
-		}
+	if err := l.tighten(ctx, tighter); err != nil {
+		return err
 	}
 	if len(tighter) > 0 && len(looser) == 0 {
 		return nil
@@ -161,6 +159,19 @@ func (l *listChange) run(ctx context.Context, e *cli.Env) (err error) {
 	if len(tighter) > 0 {
 		e.Say("the part of the change that allows less is in force")
 	}
+	return l.loosen(ctx, looser)
+}
+
+func (l *listChange) tighten(ctx context.Context, addresses []string) error {
+	for piece := range slices.Chunk(addresses, fsm.MaxChangedAddresses) {
+		if err := l.send(ctx, !l.kind.Deny, "", piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *listChange) loosen(ctx context.Context, looser []string) error {
 	if len(looser) > fsm.MaxChangedAddresses {
 		return l.stage(ctx, looser)
 	}
@@ -194,14 +205,16 @@ func (l *listChange) current(ctx context.Context) (addresses []string, err error
 	return reply.GetAddresses(), nil
 }
 
+// without returns the addresses that are not among the others, which are sorted.
+func without(some, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(some), func(a string) bool {
+		_, found := slices.BinarySearch(others, a)
+		return found
+	})
+}
+
 // wanted returns the addresses to add and to remove, sorted.
 func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err error) {
-	without := func(some, others []string) []string {
-		return slices.DeleteFunc(slices.Clone(some), func(a string) bool {
-			_, found := slices.BinarySearch(others, a)
-			return found
-		})
-	}
 	if l.file == "" {
 		if add, err = l.spelled("--add, item", l.add); err != nil {
 			return nil, nil, err

@@ -172,6 +172,17 @@ func parseRules(file []byte) (*vaultpb.WalletRules, error) {
 	if err := yamlfile.Decode(file, &f, yamlfile.Options{}); err != nil {
 		return nil, err
 	}
+	return f.Message()
+}
+
+// RulesFile is for other files that contain a wallet's rules.
+type RulesFile = rulesFile
+
+// FormatRules returns rules as a RulesFile in YAML.
+func FormatRules(r *vaultpb.WalletRules) (string, error) { return formatRules(r) }
+
+// Message returns the rules as the API takes them.
+func (f rulesFile) Message() (*vaultpb.WalletRules, error) {
 	if f.Period == 0 {
 		return nil, errors.New("period is missing: write the length of the window, such as period: 24h")
 	}

@@ -1,0 +1,146 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/client"
+)
+
+// Plan has the changes that make a cluster's keys what a file says.
+type Plan struct {
+	Steps     []*step
+	Unchanged int
+	Missing   map[string]error // by name: keys of a policy that someone must create or import
+
+	applier *Applier
+}
+
+// Flags adds the flags of a command that writes to many keys.
+func (a *Applier) Flags(e *cli.Env, c *cobra.Command) { a.flags(e, c) }
+
+// Plan writes nothing.
+func (a *Applier) Plan(ctx context.Context, c *client.Client, want []Spec) (*Plan, error) {
+	a.client = c
+	steps, err := a.plan(ctx, manifest{want})
+	p := &Plan{Steps: []*step{}, Unchanged: len(want) - len(steps), Missing: map[string]error{}, applier: a}
+	for _, s := range steps {
+		if s.missing != nil {
+			p.Missing[s.Name] = s.missing
+		} else {
+			p.Steps = append(p.Steps, s)
+		}
+	}
+	return p, err
+}
+
+// Describe returns the plan for people, and whether it changes the rights of a key that exists.
+func (p *Plan) Describe() (diff, summary string, rights bool) {
+	var b strings.Builder
+	created, others := 0, 0
+	for _, s := range p.Steps {
+		mark := "~"
+		if s.have == nil {
+			mark, created = "+", created+1
+		}
+		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights }) {
+			others++
+		}
+		fmt.Fprintf(&b, "%s %s\n", mark, s.Name)
+		for _, d := range s.Changes {
+			b.WriteString(d.String())
+		}
+	}
+	const format = "Keys: %d to create, %d to update (%d with other rights), %d unchanged."
+	return b.String(), fmt.Sprintf(format, created, len(p.Steps)-created, others, p.Unchanged), others > 0
+}
+
+// Classes lists those that keys are created in or moved to.
+func (p *Plan) Classes() []string {
+	all := map[string]bool{}
+	for _, s := range p.Steps {
+		if s.have == nil || differs(s.have.Class, s.want.Class) {
+			all[*s.want.Class] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(all))
+}
+
+// Restrict makes the changes that only take rights away. A second call repeats those that failed.
+func (p *Plan) Restrict(ctx context.Context) error {
+	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first == nil })
+	return p.applier.each(ctx, len(steps), func(i int) error {
+		s := steps[i]
+		part := s.towards(*s.first)
+		if err := p.applier.write(ctx, part); err != nil {
+			return s.record(resultOpen, "", err)
+		}
+		s.first, s.have, s.still = nil, new(specOf(part.written)), part.still
+		rest := s.towards(s.want)
+		if s.edit = rest.edit; len(rest.Changes) == 0 {
+			return s.record(resultDone, "", nil)
+		}
+		return s.record(resultOpen, "its restrictions are in force", nil)
+	})
+}
+
+// towards is the step from what the key is to another description.
+func (s *step) towards(want keySpec) *step {
+	part := &step{keyResult: s.keyResult, want: want, have: s.have, unchecked: s.unchecked}
+	part.compare(*s.have)
+	return part
+}
+
+// Finish makes the other changes, except to keys whose restrictions are not in force.
+func (p *Plan) Finish(ctx context.Context) error {
+	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first != nil || s.finished() })
+	return p.applier.each(ctx, len(steps), func(i int) error {
+		s, still := steps[i], steps[i].still
+		err := p.applier.write(ctx, s)
+		if s.written = nil; s.still == nil {
+			s.still = still
+		}
+		return s.record(resultDone, "", err)
+	})
+}
+
+// Apply restricts, and then goes on with every key that it can.
+func (p *Plan) Apply(ctx context.Context) error {
+	err := p.Restrict(ctx)
+	if StopsAll(err) || ctx.Err() != nil {
+		return err
+	}
+	return cmp.Or(err, p.Finish(ctx))
+}
+
+// StopsAll reports whether every further write would meet the same error.
+func StopsAll(err error) bool { return stopsAll(err) }
+
+// SumUp says what became of the keys, and counts them together with other results. If err is not nil, it returns an error of the same kind.
+func (p *Plan) SumUp(others []string, err error, again string) error {
+	p.applier.sayFailures(p.Steps)
+	var results []keyResult
+	for _, s := range p.Steps {
+		results = append(results, s.keyResult)
+		warnStillAdmitted(p.applier.env, s.Name, s.still)
+	}
+	for _, result := range others {
+		results = append(results, keyResult{Result: result})
+	}
+	return p.applier.sumUp(results, err, again)
+}
+
+// The results that SumUp counts.
+const (
+	Done    = resultDone
+	Skipped = resultSkipped
+	Failed  = resultFailed
+	Open    = resultOpen
+)

@@ -1,0 +1,143 @@
+package policy
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// cluster reads each part of a cluster's policy once, and only if it is needed, because the caller may not be allowed to read the others.
+type cluster struct {
+	classes     func() ([]*vaultpb.Class, error)
+	groups      func() ([]groupSpec, error)
+	authorities func() ([]*vaultpb.ForeignAuthority, error)
+	approvals   func() ([]*vaultpb.Approval, error) // cluster-wide, without those that are built in
+	rules       func() ([]*vaultpb.Grant, error)    // grants and denies
+	issuers     func() ([]*vaultpb.Issuer, error)
+	lists       func() ([]*vaultpb.AddressList, error)
+	wallets     func() ([]*vaultpb.Wallet, error)
+}
+
+func newCluster(ctx context.Context, c *client.Client) cluster {
+	return cluster{
+		classes: sync.OnceValues(func() ([]*vaultpb.Class, error) {
+			reply, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
+			return reply.GetItems(), err
+		}),
+		groups: sync.OnceValues(func() ([]groupSpec, error) { return readGroups(ctx, c) }),
+		authorities: sync.OnceValues(func() ([]*vaultpb.ForeignAuthority, error) {
+			reply, err := c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{})
+			return reply.GetItems(), err
+		}),
+		approvals: sync.OnceValues(func() ([]*vaultpb.Approval, error) { return readApprovals(ctx, c) }),
+		rules: sync.OnceValues(func() ([]*vaultpb.Grant, error) {
+			reply, err := impact.AllGrants(ctx, c, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
+			return reply.GetItems(), err
+		}),
+		issuers: sync.OnceValues(func() ([]*vaultpb.Issuer, error) { return readIssuers(ctx, c) }),
+		lists: sync.OnceValues(func() ([]*vaultpb.AddressList, error) {
+			reply, err := c.GetAddressLists(ctx, &vaultpb.GetAddressListsRequest{})
+			return reply.GetLists(), err
+		}),
+		wallets: sync.OnceValues(func() ([]*vaultpb.Wallet, error) { return readWallets(ctx, c) }),
+	}
+}
+
+func readGroups(ctx context.Context, c *client.Client) (all []groupSpec, _ error) {
+	reply, err := c.ListGroups(ctx, &vaultpb.ListGroupsRequest{})
+	for _, m := range reply.GetItems() {
+		if m.GetGroup() == fsm.CustodiansGroup {
+			continue
+		}
+		if len(all) == 0 || all[len(all)-1].Name != m.GetGroup() {
+			all = append(all, groupSpec{Name: m.GetGroup()})
+		}
+		if last := &all[len(all)-1]; m.GetWho() != "" {
+			last.Members = append(last.Members, m.GetWho())
+		}
+	}
+	return all, err
+}
+
+// builtIn is the rule that applies to an operation where a cluster has none of its own.
+func builtIn(operation string) *vaultpb.Approval {
+	return &vaultpb.Approval{Operation: operation, Quorum: new(fsm.State).Approvals().Rule(operation).Quorum}
+}
+
+func readApprovals(ctx context.Context, c *client.Client) (all []*vaultpb.Approval, _ error) {
+	reply, err := c.ListApprovals(ctx, &vaultpb.ListApprovalsRequest{})
+	for _, r := range reply.GetItems() {
+		rule := &vaultpb.Approval{Operation: r.GetOperation(), Quorum: r.GetQuorum(), Groups: r.GetGroups(), Passkeys: r.GetPasskeys()}
+		if r.GetClass() == "" && len(differences(approvalForm, builtIn(rule.GetOperation()), rule)) > 0 {
+			all = append(all, rule)
+		}
+	}
+	return all, err
+}
+
+// readIssuers leaves out destroyed CAs, like export of keys.
+func readIssuers(ctx context.Context, c *client.Client) (all []*vaultpb.Issuer, _ error) {
+	query := &vaultpb.ListIssuersRequest{PageSize: cli.MaxPage}
+	for page, err := range client.Pages(ctx, c.ListIssuers, query, func(q *vaultpb.ListIssuersRequest, token string) { q.PageToken = token }) {
+		if err != nil {
+			return nil, err
+		}
+		for _, brief := range page.GetItems() {
+			if k, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: brief.GetName()}); err != nil {
+				return nil, err
+			} else if !slices.ContainsFunc(k.GetKey().GetVersions(), func(v *vaultpb.KeyVersion) bool { return !destroyed(v.GetState()) }) {
+				continue
+			}
+			reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: brief.GetName(), TemplatesOnly: true})
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, reply.GetIssuer())
+		}
+	}
+	return all, nil
+}
+
+func destroyed(state string) bool { return strings.HasPrefix(state, "destroyed") }
+
+func readWallets(ctx context.Context, c *client.Client) (all []*vaultpb.Wallet, _ error) {
+	query := &vaultpb.ListWalletsRequest{PageSize: cli.MaxPage}
+	for page, err := range client.Pages(ctx, c.ListWallets, query, func(q *vaultpb.ListWalletsRequest, token string) { q.PageToken = token }) {
+		if err != nil {
+			return nil, err
+		}
+		for _, brief := range page.GetItems() {
+			if destroyed(brief.GetState()) {
+				continue
+			}
+			reply, err := c.GetWallet(ctx, &vaultpb.GetWalletRequest{Name: brief.GetName()})
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, reply.GetWallet())
+		}
+	}
+	return all, nil
+}
+
+// named returns the item of that name, or nil.
+func named[M interface{ GetName() string }](all []M, name string) (found M) {
+	if i := slices.IndexFunc(all, func(m M) bool { return m.GetName() == name }); i >= 0 {
+		return all[i]
+	}
+	return found
+}
+
+func groupNamed(all []groupSpec, name string) *groupSpec {
+	if i := slices.IndexFunc(all, func(g groupSpec) bool { return g.Name == name }); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}

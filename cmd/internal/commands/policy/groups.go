@@ -1,0 +1,143 @@
+package policy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// needsOf returns the groups and authorities that a change depends on. It refuses those that neither the cluster nor the file has.
+func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ error) {
+	groups = slices.Clone(groups)
+	for _, text := range people {
+		who := fsm.ShortName(text)
+		if name := who.Authority(); name != "" {
+			all, err := p.has.authorities()
+			if err == nil && cmp.Or(named(all, name), named(p.want.providers, name), named(p.want.external, name)) == nil {
+				return nil, cli.BadArgument(fmt.Sprintf("%s: neither the cluster nor the file has a provider or external CA %s", who, name), "")
+			} else if err := unlessDenied(err); err != nil {
+				return nil, err
+			}
+			needs = append(needs, subject(ofAuthority, name))
+		} else if who.IsGroup() {
+			groups = append(groups, string(who[1:]))
+		}
+	}
+	for _, name := range groups {
+		all, err := p.has.groups()
+		if err == nil && name != fsm.CustodiansGroup && cmp.Or(groupNamed(all, name), groupNamed(p.want.groups, name)) == nil {
+			return nil, cli.BadArgument("neither the cluster nor the file has a group "+name, "")
+		} else if err := unlessDenied(err); err != nil {
+			return nil, err
+		}
+		needs = append(needs, subject(ofGroup, name))
+	}
+	return needs, nil
+}
+
+// standing says which groups give their members something, and which are denied something.
+type standing struct{ gives, denied names }
+
+func (p *planner) standing() (standing, error) {
+	s := standing{names{}, names{}}
+	rules, errRules := p.has.rules()
+	approvals, errApprovals := p.has.approvals()
+	classes, errClasses := p.has.classes()
+	wallets, errWallets := p.has.wallets()
+	for _, g := range rules {
+		if name, is := strings.CutPrefix(g.GetWho(), "@"); is && g.GetDeny() {
+			s.denied[name] = true
+		} else if is {
+			s.gives[name] = true
+		}
+	}
+	approvers := approversOf(approvals...)
+	for _, class := range classes {
+		approvers = append(approvers, approversOf(class.GetApprovals()...)...)
+	}
+	for _, w := range wallets {
+		approvers = append(approvers, w.GetRules().GetApprovers().GetGroup())
+	}
+	for _, name := range approvers {
+		s.gives[name] = true
+	}
+	return s, cmp.Or(errRules, unlessDenied(errApprovals), errClasses, unlessDenied(errWallets))
+}
+
+func (p *planner) planGroups(ctx context.Context) error {
+	if p.want.groups == nil {
+		return nil
+	}
+	all, err := p.has.groups()
+	if err != nil {
+		return err
+	}
+	s, err := p.standing()
+	if err != nil {
+		return err
+	}
+	for _, want := range p.want.groups {
+		if err := cmp.Or(cli.OwnNames(ctx, p.client, want.Members...), p.addMembers(s, groupNamed(all, want.Name), want)); err != nil {
+			return fmt.Errorf("group %s: %w", want.Name, err)
+		}
+	}
+	for _, have := range all {
+		p.removeMembers(s, have, cmp.Or(groupNamed(p.want.groups, have.Name), &groupSpec{}))
+	}
+	return nil
+}
+
+func (p *planner) changeGroup(req *vaultpb.ChangeGroupRequest) func(context.Context) error {
+	req.Reason = p.Reason
+	return func(ctx context.Context) error { return errOf(p.client.ChangeGroup(ctx, req)) }
+}
+
+// addMembers has no effect on a group that nothing names yet. The grants and rules that will name it have their own lines.
+func (p *planner) addMembers(s standing, have *groupSpec, want groupSpec) error {
+	action := update
+	if have == nil {
+		have, action = &groupSpec{}, create
+	}
+	var add, people []string
+	for _, member := range want.Members {
+		if who := memberName(member); !slices.Contains(have.Members, who) {
+			add, people = append(add, member), append(people, who)
+		}
+	}
+	needs, err := p.needsOf(nil, people...)
+	if err == nil && len(add) > 0 {
+		write := p.changeGroup(&vaultpb.ChangeGroupRequest{Name: want.Name, Add: add})
+		p.add(ofGroup, want.Name, action, effectOf(s.denied[want.Name], s.gives[want.Name]), write).
+			note("members", "add "+strings.Join(add, ", ")).need(needs...).provide(subject(ofGroup, want.Name))
+	}
+	return err
+}
+
+func (p *planner) removeMembers(s standing, have groupSpec, want *groupSpec) {
+	leave := slices.DeleteFunc(slices.Clone(have.Members), func(who string) bool {
+		return slices.ContainsFunc(want.Members, func(member string) bool { return memberName(member) == who })
+	})
+	if len(leave) == 0 {
+		return
+	}
+	write, what := p.changeGroup(&vaultpb.ChangeGroupRequest{Name: have.Name, Remove: leave}), strings.Join(leave, ", ")
+	var c *change
+	if s.denied[have.Name] { // whoever leaves it escapes the deny
+		c = p.extraDenial(ofGroup, have.Name, "members", "the deny of "+what, "@"+have.Name, write)
+		if c.Action != keep && s.gives[have.Name] {
+			c.Effect = mixed
+		}
+	} else {
+		c = p.extra(ofGroup, have.Name, "members", what, restricts, write)
+	}
+	if c.Action != keep && len(want.Members) > 0 {
+		c.Action = update
+	}
+	c.need(subject(ofGroup, have.Name), subject(ofApprovers, have.Name)) // the cluster refuses to leave a rule with too few approvers
+}
