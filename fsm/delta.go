@@ -157,5 +157,5 @@ func (p *patch) place(record []byte) error {
 // else a command adds that needs the master key and is not a use.
 func (e Event) BringsMaterial() bool {
 	d := e.Action.Deed()
-	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses()
+	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses() || e.fixesDescriptor()
 }

@@ -56,6 +56,9 @@ type Transfer struct {
 	Inner      []Payment `cbor:"9,keyasint,omitempty"`
 	Withdrawal string    `cbor:"10,keyasint,omitempty"` // the id that a second service gave it
 
+	// BySafe says that From is a Safe in ChainRules.CountedSafes, for which the wallet signs as one owner. The nonce is then the Safe's.
+	BySafe bool `cbor:"100,keyasint,omitempty" level:"3"`
+
 	Memo       string     `cbor:"110,keyasint,omitempty" level:"3"` // a recipient may credit the payment by it
 	Delegation Delegation `cbor:"111,keyasint,omitzero" level:"3"`
 }
@@ -175,7 +178,9 @@ func (t *Transfer) words(wallet KeyName, terms Terms) []string {
 	} else {
 		add("chain", string(terms.Family))
 	}
-	add("sender", t.From)
+	if add("sender", t.From); t.BySafe {
+		add("signed as", "an owner of the sender, which is a Safe")
+	}
 	for _, p := range t.Payments {
 		add("pays", chain.describe(p))
 	}

@@ -25,6 +25,8 @@ type Account struct {
 	Script   string `cbor:"3,keyasint,omitempty"` // the kind of its addresses, if the family has several
 	Extended string `cbor:"4,keyasint,omitempty"` // the xpub of an HD wallet, with its origin
 	Address  string `cbor:"5,keyasint,omitempty"` // the first one
+
+	Multisig bool `cbor:"100,keyasint,omitempty" level:"3"` // its addresses are those of WalletRules.Descriptor, and it has none before
 }
 
 // HD reports whether the wallet has a range of addresses.
@@ -54,6 +56,8 @@ type Wallet struct {
 	Narrowed uint64           `cbor:"22,keyasint,omitempty" level:"3"` // index at which one of its address lists was last tightened
 	Refused  []refusedRequest `cbor:"23,keyasint,omitempty" level:"3"` // see CountRefusal
 	Stopped  bool             `cbor:"24,keyasint,omitempty" level:"3"` // by refusals, until ReleaseWallet
+
+	Completed uint64 `cbor:"100,keyasint,omitempty" level:"3"` // index at which it got its descriptor, if that was after its creation
 }
 
 // Decided is the index of the last entry after which the wallet may refuse what it allowed before.
@@ -171,7 +175,7 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 		return invalid("a wallet cannot be exportable")
 	case c.RotateEvery != 0:
 		return Key{Name: c.Name}.errWalletRotation()
-	case !isAddress(a.Address) || max(len(a.Network), len(a.Script)) > maxShort:
+	case !n.addressed() || max(len(a.Network), len(a.Script)) > maxShort:
 		return invalid("the wallet's account is malformed")
 	case x.state.wallets.Len() >= MaxWallets:
 		return refuse(CodeLimit, "there are %d wallets, which is the limit: an HD wallet has many addresses", MaxWallets)

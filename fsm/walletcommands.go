@@ -10,6 +10,8 @@ type SetWalletRules struct {
 	Name   KeyName     `cbor:"1,keyasint,omitempty"`
 	Rules  WalletRules `cbor:"2,keyasint,omitzero"`
 	Reason string      `cbor:"3,keyasint,omitempty"`
+
+	Address string `cbor:"100,keyasint,omitempty" level:"3"` // the first one of the rules' descriptor, as the proposer has derived it
 }
 
 func (c SetWalletRules) key() KeyName { return c.Name }
@@ -38,6 +40,9 @@ func (c SetWalletRules) apply(x *execution) error {
 	}
 	lists := x.state.AddressLists()
 	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinations()), ValidReason(c.Reason), lists.fit(&c.Rules, was.Account)); err != nil {
+		return err
+	}
+	if err := c.checkDescriptor(was); err != nil {
 		return err
 	}
 	if c.Rules.Approvers != was.Rules.Approvers {
@@ -69,6 +74,7 @@ func (c SetWalletRules) apply(x *execution) error {
 	if x.state.FeatureLevel() >= WayOutLevel && c.Rules.Addresses < was.Rules.Addresses {
 		next.Widest = max(was.Widest, was.Rules.Addresses)
 	}
+	change += c.fixDescriptor(x, was, &next)
 	x.state.recount(was, &next)
 	x.result.KeyID = k.ID
 	x.emit(Event{
@@ -155,7 +161,7 @@ func (c RecordWalletBackup) apply(x *execution) error {
 // FirstIn lists the wallets that a backup of the state at an index has, and that are not known to be in any other.
 func (ws Wallets) FirstIn(backup uint64) (all []*Wallet) {
 	for w := range ws.All("") {
-		if !w.BackedUp && w.Created <= backup {
+		if !w.BackedUp && max(w.Created, w.Completed) <= backup {
 			all = append(all, w)
 		}
 	}

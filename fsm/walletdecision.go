@@ -71,6 +71,9 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 		return d, refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent last is not known: "+
 			"compare its history with the chain, and have its approvers release it (conclave wallet release %[1]s)", c.Name)
 	}
+	if d.wallet.AwaitsDescriptor() {
+		return d, refuse(CodeState, "%s", d.wallet.WhyIncomplete())
+	}
 	addresses := d.wallet.Rules.Addresses
 	if d.wallet.RescueAt(ws.state.now) != nil {
 		addresses = d.wallet.Range()
@@ -187,6 +190,9 @@ func (d *decision) byKind() error {
 	}
 	if d.Size > 0 && len(t.Data) > int(d.chain.calldata()) {
 		return d.forbid("the call has %d bytes of data, and max_calldata is %d", len(t.Data), d.chain.calldata())
+	}
+	if t.BySafe && !slices.Contains(d.chain.CountedSafes, t.From) {
+		return d.forbid("counted_safes does not list %s on %s", t.From, where)
 	}
 	switch t.Kind {
 	case KindCall, KindTypedData:

@@ -19,6 +19,7 @@ func everyRule() fsm.WalletRules {
 	c.Native, c.MaxCalldata, c.Fees.DataPerByte, c.Safes = "ETH", 100, "0.000001", []string{cold}
 	c.Limits[0].ConfirmedBy = []byte("ledger")
 	r.DenyLists, r.StopAfterRefusals, r.ChangeAddresses, c.Batches = []string{"sanctions"}, 5, 5, []string{haven}
+	r.Descriptor, c.CountedSafes = "wsh(…)", []string{cold}
 	l := &c.Limits[0]
 	l.ApprovalAbove, l.WithoutApproval, l.PerClient, l.PerDestination, l.AllowLists = "1", "2", "3", "4", []string{"customers"}
 	c.Calls = []fsm.CallRule{{Contract: shop, Method: "0x01", Approval: true}}

@@ -154,6 +154,9 @@ func (f *family) checkFields(c *ChainRules) error {
 	if len(c.Batches) > 0 && !f.has(fieldCalls) {
 		return invalid("batches: a %s wallet %s", f.title, f.whyNoBatches())
 	}
+	if len(c.CountedSafes) > 0 && !f.has(fieldSafes) {
+		return invalid("counted_safes: a %s wallet signs for no Safe", f.title)
+	}
 	if f.has(fieldChainID) && c.ChainID == 0 {
 		return invalid("chain_id is missing")
 	}

@@ -158,7 +158,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 
 // counted leaves out the allowances for the chain's batch contracts. Such a contract draws on one only in a batch, whose payments count.
 func (c chainView) counted(t *Transfer) []Payment {
-	if len(c.Batches) == 0 || t.Kind != KindTransfer {
+	if len(c.Batches) == 0 || t.Kind != KindTransfer || t.BySafe {
 		return t.Payments
 	}
 	return slices.DeleteFunc(slices.Clone(t.Payments), func(p Payment) bool {

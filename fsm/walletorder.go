@@ -12,6 +12,8 @@ import (
 func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
 	switch {
+	case r.Descriptor != was.Descriptor:
+		return "the descriptor decides permanently whose keys can spend the wallet's funds"
 	case r.Period < was.Period:
 		return "the period is shorter"
 	case r.Approvers.Passkeys > was.Approvers.Passkeys:
@@ -56,6 +58,9 @@ func (r *WalletRules) allowsMessage(text string) bool {
 
 func (c chainView) loosens(was chainView) string {
 	decimals := c.coin().Decimals
+	uncounted := func(safe string) bool {
+		return slices.Contains(was.CountedSafes, safe) && !slices.Contains(c.CountedSafes, safe)
+	}
 	switch {
 	case !subset(c.assets(), was.assets()): // also a symbol or decimals that change: approvers would misread amounts
 		return "an asset is new or changed"
@@ -67,6 +72,10 @@ func (c chainView) loosens(was chainView) string {
 		return "more calldata is allowed"
 	case !subset(c.Safes, was.Safes):
 		return "a Safe is new"
+	case !subset(c.CountedSafes, was.CountedSafes):
+		return "a Safe can pay without approvers"
+	case slices.ContainsFunc(c.Safes, uncounted):
+		return "a Safe's payments no longer count against the limits"
 	case !subset(c.Batches, was.Batches):
 		return "a batch contract is new"
 	case !callsWithin(c.Calls, was.Calls) || !callsWithin(c.TypedData, was.TypedData):

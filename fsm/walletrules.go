@@ -47,6 +47,9 @@ type WalletRules struct {
 	DenyLists         []string `cbor:"7,keyasint,omitempty" level:"3"` // names of address lists
 	StopAfterRefusals uint32   `cbor:"8,keyasint,omitempty" level:"3"` // within one period; 0: never. See CountRefusal
 	ChangeAddresses   uint32   `cbor:"9,keyasint,omitempty" level:"3"` // change goes to the indexes below it; 0: to all of Addresses
+
+	// Descriptor has the keys and the threshold of a multisig wallet. It is set once, and only vault/wallet parses it.
+	Descriptor string `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
 // Approvers of a wallet. The zero value is as many custodians as their threshold.
@@ -70,6 +73,8 @@ type ChainRules struct {
 	MaxCalldata uint32     `cbor:"9,keyasint,omitempty"` // bytes; 0: DefaultCalldata
 
 	Batches []string `cbor:"10,keyasint,omitempty" level:"3"` // contracts whose batch calls are decoded into payments
+
+	CountedSafes []string `cbor:"100,keyasint,omitempty" level:"3"` // Safes whose payments count like the wallet's own: see Transfer.BySafe
 }
 
 // FeeRules limit fees, in the chain's own coin.
@@ -207,6 +212,8 @@ func (r *WalletRules) check(a Account, payable func(string) bool) error {
 		return invalid("stop_after_refusals may be at most %d", MaxRefusals)
 	case r.ChangeAddresses > 0 && (!a.HD() || family.exclusion != byInputs):
 		return invalid("change_addresses is only for an HD wallet whose transactions have change")
+	case r.Descriptor != "" && !a.Multisig:
+		return invalid("descriptor is only for a wallet that was created with the script multisig")
 	}
 	if err := checkListNames("deny_lists", r.DenyLists); err != nil {
 		return err
@@ -237,6 +244,8 @@ func (c chainView) check(payable func(string) bool) error {
 		return invalid("max_calldata may be at most %d bytes", MaxCalldata)
 	case slices.ContainsFunc(c.Safes, func(s string) bool { return !isAddress(s) }):
 		return invalid("safes: each one must be an address")
+	case slices.ContainsFunc(c.CountedSafes, func(s string) bool { return !isAddress(s) }):
+		return invalid("counted_safes: each one must be an address")
 	case slices.ContainsFunc(c.Batches, func(s string) bool { return !isAddress(s) }):
 		return invalid("batches: each one must be an address")
 	case slices.ContainsFunc(slices.Concat(c.Calls, c.TypedData), func(r CallRule) bool { return slices.Contains(c.Batches, r.Contract) }):

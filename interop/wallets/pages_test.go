@@ -61,6 +61,7 @@ func TestThePageOnWalletClients(t *testing.T) {
 	if verify(t, tx, previous); len(tx.TxIn) != 2 || len(tx.TxOut) != 2 {
 		t.Errorf("Electrum finalised %s", inHex(tx))
 	}
+	cosigns(t, c, page)
 }
 
 // recovered is a wallet in the file of conclave wallet recover.

@@ -80,6 +80,7 @@ func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
 	rules := &vaultpb.WalletRules{
 		Period: durationpb.New(r.Period), Rescue: r.Rescue, Addresses: r.Addresses, Chains: each(r.Chains, chainRulesToPB), Messages: r.Messages,
 		DenyLists: r.DenyLists, StopAfterRefusals: r.StopAfterRefusals, ChangeAddresses: r.ChangeAddresses,
+		MultisigDescriptor: r.Descriptor,
 	}
 	if r.Approvers != (fsm.Approvers{}) {
 		rules.Approvers = &vaultpb.WalletApprovers{Group: r.Approvers.Group, Count: r.Approvers.Count, Passkeys: r.Approvers.Passkeys}
@@ -89,7 +90,7 @@ func rulesToPB(r fsm.WalletRules) *vaultpb.WalletRules {
 
 func chainRulesToPB(c fsm.ChainRules) *vaultpb.ChainRules {
 	return &vaultpb.ChainRules{
-		ChainId: c.ChainID, Native: c.Native, Safes: c.Safes, MaxCalldata: c.MaxCalldata, Batches: c.Batches,
+		ChainId: c.ChainID, Native: c.Native, Safes: c.Safes, MaxCalldata: c.MaxCalldata, Batches: c.Batches, CountedSafes: c.CountedSafes,
 		Fees: &vaultpb.FeeRules{
 			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
 		},
@@ -118,6 +119,7 @@ func rulesFromPB(r *vaultpb.WalletRules) (fsm.WalletRules, error) {
 		Period: duration(r.GetPeriod()), Approvers: approversFromPB(r.GetApprovers()),
 		Rescue: r.GetRescue(), Addresses: r.GetAddresses(), Chains: each(r.GetChains(), chainRulesFromPB), Messages: r.GetMessages(),
 		DenyLists: r.GetDenyLists(), StopAfterRefusals: r.GetStopAfterRefusals(), ChangeAddresses: r.GetChangeAddresses(),
+		Descriptor: r.GetMultisigDescriptor(),
 	}
 	for i, c := range r.GetChains() {
 		for j, l := range c.GetLimits() {
@@ -145,6 +147,7 @@ func chainRulesFromPB(c *vaultpb.ChainRules) fsm.ChainRules {
 	fees := c.GetFees()
 	return fsm.ChainRules{
 		ChainID: c.GetChainId(), Native: c.GetNative(), Safes: c.GetSafes(), MaxCalldata: c.GetMaxCalldata(), Batches: c.GetBatches(),
+		CountedSafes: c.GetCountedSafes(),
 		Fees: fsm.FeeRules{
 			PerTransaction: fsm.Decimal(fees.GetPerTransaction()), PerPeriod: fsm.Decimal(fees.GetPerPeriod()),
 			DataPerByte: fsm.Decimal(fees.GetDataPerByte()),

@@ -63,7 +63,7 @@ type EthereumTransaction struct {
 // SignedTransaction is ready to broadcast.
 type SignedTransaction struct {
 	ID   string // Ethereum's transaction hash, or Bitcoin's txid
-	Raw  []byte
+	Raw  []byte // empty while the PSBT of a multisig wallet needs more signers
 	PSBT []byte // Bitcoin only: with the signatures added
 }
 
@@ -83,6 +83,9 @@ func (w Wallets) List(ctx context.Context) iter.Seq2[Wallet, error] {
 // Read the warnings before you hand the address out: they say, for example, that the wallet is in no backup yet.
 func (w Wallets) Address(ctx context.Context, name, path string) (address string, warnings []string, err error) {
 	reply, err := w.client.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: name, Path: path})
+	if err == nil && reply.GetAddress() == "" {
+		err = kind.New(kind.KeyState, "a multisig wallet has no addresses until its rules have a descriptor", nil)
+	}
 	return reply.GetAddress(), reply.GetWarnings(), err
 }
 

@@ -19554,8 +19554,10 @@ type WalletRules struct {
 	DenyLists         []string               `protobuf:"bytes,7,rep,name=deny_lists,json=denyLists,proto3" json:"deny_lists,omitempty"`                            // address lists; nothing pays, allows or calls an address in them
 	StopAfterRefusals uint32                 `protobuf:"varint,8,opt,name=stop_after_refusals,json=stopAfterRefusals,proto3" json:"stop_after_refusals,omitempty"` // the wallet stops when the rules have forbidden so many transfers in one period; 0: never
 	ChangeAddresses   uint32                 `protobuf:"varint,9,opt,name=change_addresses,json=changeAddresses,proto3" json:"change_addresses,omitempty"`         // Bitcoin: change goes to the indexes below this number; 0: to all of addresses
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Of a multisig wallet: wsh(sortedmulti(…)) with every signer's xpub. The wallet has no address without it, and it never changes.
+	MultisigDescriptor string `protobuf:"bytes,100,opt,name=multisig_descriptor,json=multisigDescriptor,proto3" json:"multisig_descriptor,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WalletRules) Reset() {
@@ -19651,6 +19653,13 @@ func (x *WalletRules) GetChangeAddresses() uint32 {
 	return 0
 }
 
+func (x *WalletRules) GetMultisigDescriptor() string {
+	if x != nil {
+		return x.MultisigDescriptor
+	}
+	return ""
+}
+
 type WalletApprovers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: the custodians
@@ -19720,9 +19729,10 @@ type ChainRules struct {
 	Limits        []*WalletLimit         `protobuf:"bytes,5,rep,name=limits,proto3" json:"limits,omitempty"`
 	Calls         []*CallRule            `protobuf:"bytes,6,rep,name=calls,proto3" json:"calls,omitempty"`
 	TypedData     []*TypedDataRule       `protobuf:"bytes,7,rep,name=typed_data,json=typedData,proto3" json:"typed_data,omitempty"`
-	Safes         []string               `protobuf:"bytes,8,rep,name=safes,proto3" json:"safes,omitempty"`                                 // Safes whose transactions the wallet signs, always with its approvers
-	MaxCalldata   uint32                 `protobuf:"varint,9,opt,name=max_calldata,json=maxCalldata,proto3" json:"max_calldata,omitempty"` // bytes; 0: 4096
-	Batches       []string               `protobuf:"bytes,10,rep,name=batches,proto3" json:"batches,omitempty"`                            // contracts whose disperseEther and disperseToken are decoded into payments
+	Safes         []string               `protobuf:"bytes,8,rep,name=safes,proto3" json:"safes,omitempty"`                                     // Safes whose transactions the wallet signs, always with its approvers
+	MaxCalldata   uint32                 `protobuf:"varint,9,opt,name=max_calldata,json=maxCalldata,proto3" json:"max_calldata,omitempty"`     // bytes; 0: 4096
+	Batches       []string               `protobuf:"bytes,10,rep,name=batches,proto3" json:"batches,omitempty"`                                // contracts whose disperseEther and disperseToken are decoded into payments
+	CountedSafes  []string               `protobuf:"bytes,100,rep,name=counted_safes,json=countedSafes,proto3" json:"counted_safes,omitempty"` // Safes whose payments in SafeTx messages count against the limits, like the wallet's own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -19823,6 +19833,13 @@ func (x *ChainRules) GetMaxCalldata() uint32 {
 func (x *ChainRules) GetBatches() []string {
 	if x != nil {
 		return x.Batches
+	}
+	return nil
+}
+
+func (x *ChainRules) GetCountedSafes() []string {
+	if x != nil {
+		return x.CountedSafes
 	}
 	return nil
 }
@@ -20461,7 +20478,7 @@ type CreateWalletRequest struct {
 	Rules       *WalletRules           `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	Hd          bool                   `protobuf:"varint,5,opt,name=hd,proto3" json:"hd,omitempty"`          // BIP-32; needs soft tokens
 	Network     string                 `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"` // Bitcoin: mainnet, testnet, signet or regtest; empty: mainnet
-	Script      string                 `protobuf:"bytes,7,opt,name=script,proto3" json:"script,omitempty"`   // Bitcoin: p2wpkh, or taproot, which needs soft tokens; empty: p2wpkh
+	Script      string                 `protobuf:"bytes,7,opt,name=script,proto3" json:"script,omitempty"`   // Bitcoin: p2wpkh, or taproot or multisig, which need soft tokens; empty: p2wpkh
 	Class       string                 `protobuf:"bytes,8,opt,name=class,proto3" json:"class,omitempty"`     // empty: standard
 	Labels      []*Label               `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty"`
 	Description string                 `protobuf:"bytes,10,opt,name=description,proto3" json:"description,omitempty"`
@@ -20873,11 +20890,11 @@ func (x *GetWalletAddressRequest) GetPath() string {
 
 type WalletAddressReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // empty while a multisig wallet has no descriptor
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Xpub          string                 `protobuf:"bytes,3,opt,name=xpub,proto3" json:"xpub,omitempty"`                                  // of an HD wallet
 	Descriptors   []string               `protobuf:"bytes,4,rep,name=descriptors,proto3" json:"descriptors,omitempty"`                    // Bitcoin: output descriptors for receiving and, of an HD wallet, for change
-	ElectrumKey   string                 `protobuf:"bytes,5,opt,name=electrum_key,json=electrumKey,proto3" json:"electrum_key,omitempty"` // of an HD P2WPKH wallet: the xpub in Electrum's form
+	ElectrumKey   string                 `protobuf:"bytes,5,opt,name=electrum_key,json=electrumKey,proto3" json:"electrum_key,omitempty"` // of an HD P2WPKH or multisig wallet: the xpub in Electrum's form
 	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Index         uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -22021,7 +22038,7 @@ func (x *Confirmation) GetAmount() string {
 
 type SignTransactionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // signed, and ready to broadcast; empty for a message
+	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // signed, and ready to broadcast; empty for a message, and while a PSBT needs more signers
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                   // the transaction's hash or id, or the message's digest
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`     // of a message or a Tron transaction: r, s and v
 	Psbt          []byte                 `protobuf:"bytes,4,opt,name=psbt,proto3" json:"psbt,omitempty"`               // with the signatures added
@@ -30240,7 +30257,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fProvenRecord\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04path\x18\x03 \x03(\fR\x04path\"\x85\x03\n" +
+	"\x04path\x18\x03 \x03(\fR\x04path\"\xb6\x03\n" +
 	"\vWalletRules\x121\n" +
 	"\x06period\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12@\n" +
 	"\tapprovers\x18\x02 \x01(\v2\".conclave.vault.v1.WalletApproversR\tapprovers\x12\x16\n" +
@@ -30251,11 +30268,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"deny_lists\x18\a \x03(\tR\tdenyLists\x12.\n" +
 	"\x13stop_after_refusals\x18\b \x01(\rR\x11stopAfterRefusals\x12)\n" +
-	"\x10change_addresses\x18\t \x01(\rR\x0fchangeAddresses\"Y\n" +
+	"\x10change_addresses\x18\t \x01(\rR\x0fchangeAddresses\x12/\n" +
+	"\x13multisig_descriptor\x18d \x01(\tR\x12multisigDescriptor\"Y\n" +
 	"\x0fWalletApprovers\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1a\n" +
-	"\bpasskeys\x18\x03 \x01(\rR\bpasskeys\"\xa7\x03\n" +
+	"\bpasskeys\x18\x03 \x01(\rR\bpasskeys\"\xcc\x03\n" +
 	"\n" +
 	"ChainRules\x12\x19\n" +
 	"\bchain_id\x18\x01 \x01(\x04R\achainId\x12\x16\n" +
@@ -30269,7 +30287,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05safes\x18\b \x03(\tR\x05safes\x12!\n" +
 	"\fmax_calldata\x18\t \x01(\rR\vmaxCalldata\x12\x18\n" +
 	"\abatches\x18\n" +
-	" \x03(\tR\abatches\"v\n" +
+	" \x03(\tR\abatches\x12#\n" +
+	"\rcounted_safes\x18d \x03(\tR\fcountedSafes\"v\n" +
 	"\bFeeRules\x12'\n" +
 	"\x0fper_transaction\x18\x01 \x01(\tR\x0eperTransaction\x12\x1d\n" +
 	"\n" +

@@ -22,6 +22,16 @@ func newAccount(a fsm.Account, publicKey []byte, addresses uint32) (account, err
 	return account{opened, a.Chain, parse}, explained(err)
 }
 
+// openAccount is newAccount with the descriptor that the rules may have.
+func openAccount(stored fsm.Account, publicKey []byte, addresses uint32, descriptor string) (account, error) {
+	a, err := newAccount(stored, publicKey, addresses)
+	if err != nil {
+		return a, err
+	}
+	a.Account, err = chain.Joined(a.Account, descriptor)
+	return a, explained(err)
+}
+
 func (a account) address(path string) (Address, error) {
 	found, err := a.Address(path)
 	return found, explained(err)

@@ -138,6 +138,45 @@ func TestApproversOfASafeGetItsInnerPayment(t *testing.T) {
 	}
 }
 
+func TestACountedSafeIsTheSenderOfItsInnerPayment(t *testing.T) {
+	a := hdAccount(fsm.Ethereum)
+	rules := &fsm.WalletRules{Chains: []fsm.ChainRules{{ChainID: 1, CountedSafes: []string{safe}}}}
+	decode := func(path string, replace ...string) fsm.SignTransfer {
+		text := strings.NewReplacer(replace...).Replace(string(safeMessage(0)))
+		return must(a.decode("hot", Request{TypedData: []byte(text), Path: path, Rules: rules})).Command
+	}
+	first, want := decode(""), fsm.Transfer{Kind: fsm.KindTransfer, ChainID: 1, From: safe, BySafe: true}
+	want.Payments = []fsm.Payment{{Token: token, To: payee, Amount: "77"}}
+	if diff := cmp.Diff(want, first.Transfer); diff != "" || !slices.Equal(first.Consumes, []string{fsm.ConsumedNonce(1, safe, 4)}) {
+		t.Errorf("it consumes %s: %s", first.Consumes, diff)
+	}
+	if rival := decode("0/1", payee[2:], token[2:]); !slices.Equal(rival.Consumes, first.Consumes) || rival.Address != 1 {
+		t.Errorf("another payment with the same nonce: %+v", rival)
+	}
+	if next := decode("", `"nonce":4`, `"nonce":5`); slices.Equal(next.Consumes, first.Consumes) || *next.Nonce != 5 {
+		t.Errorf("the next nonce: %+v", next)
+	}
+	data := fmt.Sprintf("a9059cbb%024d%s%064x", 0, payee[2:], 77)
+	if rejection := decode("", token, safe, data, "").Transfer; rejection.Kind != fsm.KindCancellation || !rejection.BySafe {
+		t.Errorf("%+v", rejection)
+	}
+	for name, replace := range map[string][]string{
+		"a change of owners": {token, safe, "a9059cbb", "0d582f13"}, "another Safe": {safe, payee},
+		"another chain": {`"chainId":1`, `"chainId":10`}, "a nonce that wraps around": {`"nonce":4`, `"nonce":"0x10000000000000004"`},
+	} {
+		if got := decode("", replace...).Transfer; got.Kind != fsm.KindSafe || got.BySafe {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+	for name, r := range map[string]Request{
+		"a delegatecall": {TypedData: safeMessage(1), Rules: rules}, "an own address": {TypedData: safeMessage(0), Rules: rules, ToPath: "0/0"},
+	} {
+		if _, err := a.decode("hot", r); err == nil {
+			t.Errorf("%s is decoded", name)
+		}
+	}
+}
+
 func TestWhatNoRuleAllowsIsDeniedAndNotMalformed(t *testing.T) {
 	a := hdAccount(fsm.Ethereum)
 	for name, r := range map[string]Request{

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 )
 
 // Keeper serves the wallets of one node.
@@ -45,7 +46,13 @@ type Wallet struct {
 
 // Warnings are what anyone who is about to pay to the wallet must know.
 func (w Wallet) Warnings() (all []string) {
-	if !w.BackedUp {
+	switch {
+	case w.AwaitsDescriptor():
+		all = append(all, w.WhyIncomplete())
+	case !w.BackedUp && w.Completed != 0:
+		all = append(all, "the descriptor of wallet "+string(w.Key.Name)+" is in no backup yet, and its funds cannot be spent without it. "+
+			"Before you pay to it, run: conclave backup save FILE")
+	case !w.BackedUp:
 		all = append(all, "wallet "+string(w.Key.Name)+" is in no backup yet: if the cluster is lost, so are its funds. "+
 			"Before you pay to it, run: conclave backup save FILE")
 	}
@@ -119,7 +126,7 @@ func (k *Keeper) account(w Wallet) (account, error) {
 	if len(public) == 0 {
 		return account{}, fmt.Errorf("%w: wallet %s is being destroyed", guard.ErrKeyState, w.Key.Name)
 	}
-	a, err := newAccount(w.Account, public, w.Range())
+	a, err := openAccount(w.Account, public, w.Range(), w.Rules.Descriptor)
 	if err != nil {
 		return a, err
 	}
@@ -209,7 +216,7 @@ func (k *Keeper) Address(ctx context.Context, c policy.Principal, name fsm.KeyNa
 	policy.Note(ctx, fsm.ReadKey)
 	s, local := k.plane.Local(name)
 	w, err := find(s, c, fsm.ReadKey, name)
-	if !local || err != nil || !w.BackedUp { // the record of a backup has no barrier
+	if !local || err != nil || !w.BackedUp || w.AwaitsDescriptor() { // the record of a backup has no barrier
 		w, err = k.Get(ctx, c, name)
 	}
 	if err != nil {
@@ -237,7 +244,26 @@ func (k *Keeper) SetRules(ctx context.Context, c policy.Principal, id fsm.Reques
 	if set.Rules, err = NormalRules(w.Account, set.Rules); err != nil {
 		return w, err
 	}
+	if set.Address, err = k.firstAddress(w, set.Rules.Descriptor); err != nil {
+		return w, err
+	}
 	return k.Order(ctx, c, id, set)
+}
+
+// firstAddress is that of a wallet with a descriptor, which must have the wallet's key; empty without a descriptor.
+func (k *Keeper) firstAddress(w Wallet, descriptor string) (string, error) {
+	if descriptor == "" {
+		return "", nil
+	}
+	a, err := k.account(w)
+	if err != nil {
+		return "", err
+	}
+	if a.Account, err = chain.Joined(a.Account, descriptor); err != nil {
+		return "", explained(err)
+	}
+	first, err := a.address("")
+	return first.Address, err
 }
 
 // Order has a command change one wallet, and returns the wallet after it.

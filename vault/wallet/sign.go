@@ -40,6 +40,9 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err := explained(r.Check()); err != nil {
 		return j, err
 	}
+	if w.AwaitsDescriptor() {
+		return j, &control.Refused{Code: fsm.CodeState, Message: w.WhyIncomplete()}
+	}
 	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Decided()}
 	a, err := k.account(w)
 	if err != nil {

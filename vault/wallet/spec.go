@@ -45,10 +45,10 @@ func (s Spec) Normal(imported bool) (Spec, hsm.Algorithm, error) {
 		return s, "", err
 	}
 	s.Network, s.Script = plan.Network, plan.Script
-	if s.HD = s.HD || s.XPub != ""; (s.XPub != "") != (imported && s.HD) {
+	if s.HD = s.HD || s.XPub != "" || plan.Multisig; (s.XPub != "") != (imported && s.HD) {
 		return s, "", invalid("an xpub is given with the private key of an imported HD wallet, and only then")
 	}
-	account := fsm.Account{Chain: s.Chain, Network: s.Network}
+	account := fsm.Account{Chain: s.Chain, Network: s.Network, Script: s.Script}
 	if s.HD {
 		account.Extended = "not known yet" // it follows from the key, and the rules need only know that there is one
 	}
@@ -63,12 +63,12 @@ func (s Spec) For(publicKey []byte) (*fsm.NewWallet, error) {
 		return nil, err
 	}
 	n := &fsm.NewWallet{Account: fsm.Account{Chain: s.Chain, Network: s.Network, Script: s.Script, Extended: s.XPub}, Rules: s.Rules}
-	if s.HD && s.XPub == "" {
+	if n.Account.Multisig = plan.Multisig; s.HD && s.XPub == "" {
 		if n.Account.Extended, err = c.Extend(publicKey, plan.AccountPath); err != nil {
 			return nil, explained(err)
 		}
 	}
-	a, err := newAccount(n.Account, publicKey, s.Rules.Addresses)
+	a, err := openAccount(n.Account, publicKey, s.Rules.Addresses, s.Rules.Descriptor)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +89,13 @@ func NormalRules(a fsm.Account, r fsm.WalletRules) (fsm.WalletRules, error) {
 	}
 	if r.Approvers.Group = strings.TrimPrefix(r.Approvers.Group, "@"); r.Rescue != "" {
 		r.Rescue = n.address("rescue", r.Rescue)
+	}
+	if parser, parses := c.(chain.DescriptorParser); parses && r.Descriptor != "" {
+		plan, _ := c.Plan(chain.Options{Network: a.Network, Script: a.Script}) // a client knows only the script; Check refuses any other
+		if a.Multisig = plan.Multisig; a.Multisig {
+			r.Descriptor, err = parser.ParseDescriptor(a.Network, r.Descriptor)
+			n.fail("descriptor", err)
+		}
 	}
 	r.Chains = slices.Clone(r.Chains)
 	for i := range r.Chains {
@@ -146,6 +153,10 @@ func (n *speller) rules(field string, c *fsm.ChainRules) {
 	}
 	for i, safe := range c.Safes {
 		c.Safes[i] = n.address(field+".safes", safe)
+	}
+	c.CountedSafes = slices.Clone(c.CountedSafes)
+	for i, safe := range c.CountedSafes {
+		c.CountedSafes[i] = n.address(field+".counted_safes", safe)
 	}
 	c.Batches = slices.Clone(c.Batches)
 	for i, contract := range c.Batches {

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/wallet"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
 
@@ -136,6 +137,9 @@ func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths
 	}
 	// Every index is allowed: the declared range may have grown since the backup.
 	account, err := c.Open(stored.Account, version.PublicKey, fsm.MaxAddresses)
+	if err == nil {
+		account, err = chain.Joined(account, stored.Rules.Descriptor)
+	}
 	if err != nil {
 		return walletSecrets{}, err
 	}

@@ -71,7 +71,8 @@ func TestHeadlines(t *testing.T) {
 	call, safe := paying(fsm.KindCall, ether), paying(fsm.KindSafe)
 	call.Transfer.Contract, call.Transfer.Method, call.Transfer.ChainID = other, "deposit()", 77
 	safe.Transfer.Contract, safe.Transfer.Inner = other, []fsm.Payment{million}
-	drawn := paying(fsm.KindTransfer, million)
+	drawn, counted := paying(fsm.KindTransfer, million), paying(fsm.KindTransfer, million)
+	counted.Transfer.From, counted.Transfer.BySafe = other, true
 	drawn.Transfer.Details = []string{fsm.TakenFrom + other}
 	coins := fsm.SignTransfer{
 		Name: "cold", Terms: fsm.Terms{Network: "mainnet", Assets: []fsm.Asset{{Symbol: "BTC", Decimals: 8}}},
@@ -91,6 +92,7 @@ func TestHeadlines(t *testing.T) {
 		{fsm.SignRescue(paying(fsm.KindTransfer, million)), "Rescue funds: pay 1,000,000 USDC on Ethereum to 0x6666…6666"},
 		{paying(fsm.KindCancellation), "Cancel a transaction on Ethereum"},
 		{call, "Call deposit() at contract 0x1111…1111 on chain 77, and pay 7.000000000000000001 ETH to 0x1111…1111"},
+		{counted, "Pay 1,000,000 USDC from Safe 0x1111…1111 on Ethereum to 0x6666…6666"},
 		{safe, "Sign a transaction of Safe 0x1111…1111 on Ethereum: pay 1,000,000 USDC to 0x6666…6666"},
 		{paying(fsm.KindBatch, million, ether), "Pay 1,000,000 USDC and 7.000000000000000001 ETH on Ethereum to 2 addresses"},
 		{drawn, "Pay 1,000,000 USDC on Ethereum to 0x6666…6666, from the tokens of 0x1111…1111"},

@@ -75,6 +75,9 @@ func transferAct(c fsm.SignTransfer, terms []Fact) string {
 	if network := valuesOf(terms, "chain"); on == "" && len(network) > 0 {
 		on = "on " + capital(strings.TrimSuffix(network[0], " mainnet"))
 	}
+	if t.BySafe {
+		on = phrase("from Safe", Short(t.From), on)
+	}
 	var parts []string
 	switch t.Kind {
 	case fsm.KindTransfer, fsm.KindBatch:

@@ -1,6 +1,7 @@
 package bitcoin
 
 import (
+	"crypto/sha256"
 	"strings"
 
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
@@ -43,21 +44,26 @@ type Script string
 const (
 	P2WPKH  Script = "p2wpkh"  // BIP-84
 	Taproot Script = "taproot" // BIP-86: a key, and no script path
+
+	Multisig Script = "multisig" // BIP-48 and BIP-67: P2WSH, with the keys of a descriptor
 )
 
 // ParseScript checks the name of a kind of address.
 func ParseScript(name string) (Script, error) {
-	if s := Script(name); s == P2WPKH || s == Taproot {
+	if s := Script(name); s == P2WPKH || s == Taproot || s == Multisig {
 		return s, nil
 	}
-	return "", invalid("script", "%.20q is not p2wpkh or taproot", name)
+	return "", invalid("script", "%.20q is not p2wpkh, taproot or multisig", name)
 }
 
-// AccountPath is the first account of BIP-84 or BIP-86.
+// AccountPath is the first account of BIP-84, BIP-86 or BIP-48.
 func AccountPath(n Network, s Script) hd.Path {
 	path := hd.Path{hd.Hardened + 84, hd.Hardened, hd.Hardened}
 	if s == Taproot {
 		path[0] = hd.Hardened + 86
+	}
+	if s == Multisig {
+		path = hd.Path{hd.Hardened + 48, hd.Hardened, hd.Hardened, hd.Hardened + 2}
 	}
 	if n != Mainnet {
 		path[1]++
@@ -125,12 +131,29 @@ type Wallet struct {
 	Account *hd.Account
 	Network Network
 	Script  Script
+
+	policy *policy // of a Multisig wallet, once it has its descriptor
 }
+
+// incomplete reports whether the wallet has no addresses yet.
+func (w Wallet) incomplete() bool { return w.Script == Multisig && w.policy == nil }
 
 // Address returns the address of one of the wallet's keys.
 func (w Wallet) Address(c hd.Child) string { return w.Network.address(w.script(c)) }
 
+// script is nil if the wallet has no address for the key.
 func (w Wallet) script(c hd.Child) []byte {
+	if w.incomplete() {
+		return nil
+	}
+	if w.policy != nil {
+		script, _, err := w.policy.script(c.Path)
+		if err != nil { // BIP-32 leaves out one index in 2^127
+			return nil
+		}
+		hash := sha256.Sum256(script)
+		return append([]byte{txscript.OP_0, txscript.OP_DATA_32}, hash[:]...)
+	}
 	if w.Script == Taproot {
 		return append([]byte{txscript.OP_1, txscript.OP_DATA_32}, schnorr.SerializePubKey(txscript.ComputeTaprootKeyNoScript(c.PublicKey))...)
 	}

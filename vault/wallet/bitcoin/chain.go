@@ -20,7 +20,7 @@ func (Chain) Plan(o chain.Options) (chain.Plan, error) {
 	script, scriptErr := ParseScript(cmp.Or(o.Script, string(P2WPKH)))
 	return chain.Plan{
 		Network: string(network), Script: string(script), AccountPath: AccountPath(network, script),
-		Algorithm: hd.Algorithm(o.HD || script == Taproot),
+		Algorithm: hd.Algorithm(o.HD || script != P2WPKH), Multisig: script == Multisig,
 	}, cmp.Or(err, scriptErr)
 }
 
@@ -40,6 +40,9 @@ type account struct{ wallet Wallet }
 // Address implements chain.Account.
 func (a account) Address(path string) (chain.Address, error) {
 	w := a.wallet
+	if w.incomplete() && path != "" {
+		return chain.Address{}, errIncomplete
+	}
 	child, err := w.Account.Child(path)
 	if err != nil {
 		return chain.Address{}, err
@@ -57,5 +60,5 @@ func (a account) Recover(private []byte, _ []hd.Path) (chain.Secrets, error) {
 	}
 	defer secret.Wipe()
 	recovered, err := a.wallet.Recover(secret)
-	return chain.Secrets{Descriptors: recovered.Descriptors, Electrum: recovered.Electrum}, err
+	return chain.Secrets{XPrv: recovered.XPrv, Descriptors: recovered.Descriptors, Electrum: recovered.Electrum}, err
 }

@@ -19,9 +19,12 @@ func (n Network) version(main, test hd.Version) hd.Version {
 // XPub returns the account's xpub or tpub, or the empty string for a single key.
 func (w Wallet) XPub() string { return w.Account.Extended(w.Network.version(hd.XPub, hd.TPub)) }
 
-// ElectrumKey returns the zpub or vpub of an HD P2WPKH wallet, and otherwise the empty string. Electrum reads no descriptors, and
-// would derive legacy addresses from an xpub.
+// ElectrumKey returns the zpub or vpub of an HD P2WPKH wallet, the Zpub or Vpub of a multisig one, and otherwise the empty string.
+// Electrum reads no descriptors, and would derive legacy addresses from an xpub.
 func (w Wallet) ElectrumKey() string {
+	if w.Script == Multisig {
+		return w.Account.Extended(w.Network.version(hd.MultisigZPub, hd.MultisigVPub))
+	}
 	if w.Script != P2WPKH {
 		return ""
 	}
@@ -31,6 +34,9 @@ func (w Wallet) ElectrumKey() string {
 // Descriptors returns the output descriptors for watch-only software (BIP-380): one for a single key, or those for receiving and for
 // change.
 func (w Wallet) Descriptors() []string {
+	if w.Script == Multisig {
+		return w.policy.descriptors(signer.xpub)
+	}
 	if w.Account.HD() {
 		return w.descriptors(w.XPub())
 	}
@@ -45,10 +51,14 @@ func (w Wallet) Descriptors() []string {
 type Recovered struct {
 	Descriptors []string // for importdescriptors of Bitcoin Core
 	Electrum    string   // for Electrum's restore; empty for Taproot, which it cannot spend
+	XPrv        string   // of a multisig wallet, whose descriptors have other keys too
 }
 
 // Recover writes out the wallet's private key.
 func (w Wallet) Recover(secret hd.Secret) (Recovered, error) {
+	if w.Script == Multisig {
+		return w.recoverMultisig(secret), nil
+	}
 	key, electrum := "", ""
 	if w.Account.HD() {
 		key, electrum = secret.ExtendedPrivate(w.Network.version(hd.XPrv, hd.TPrv)), secret.ExtendedPrivate(w.Network.version(hd.ZPrv, hd.VPrv))
@@ -66,6 +76,18 @@ func (w Wallet) Recover(secret hd.Secret) (Recovered, error) {
 		electrum = ""
 	}
 	return Recovered{Descriptors: w.descriptors(key), Electrum: electrum}, nil
+}
+
+func (w Wallet) recoverMultisig(secret hd.Secret) Recovered {
+	xprv := secret.ExtendedPrivate(w.Network.version(hd.XPrv, hd.TPrv))
+	descriptors := w.policy.descriptors(func(s signer) string {
+		if s.is(w.Account) {
+			return xprv
+		}
+		return s.xpub()
+	})
+	electrum := secret.ExtendedPrivate(w.Network.version(hd.MultisigZPrv, hd.MultisigVPrv))
+	return Recovered{XPrv: xprv, Descriptors: descriptors, Electrum: electrum}
 }
 
 func (w Wallet) descriptors(key string) []string {

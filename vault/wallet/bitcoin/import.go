@@ -22,6 +22,9 @@ func (Chain) FromExtended(text []byte, p chain.Plan, accountPath string) (pkcs8 
 	if Script(p.Script) == P2WPKH {
 		m.Versions = append(m.Versions, network.version(hd.ZPrv, hd.VPrv))
 	}
+	if p.Multisig {
+		m.Versions = append(m.Versions, network.version(hd.MultisigZPrv, hd.MultisigVPrv))
+	}
 	if m.Exact = bytes.Contains(text, []byte("(")) && !bytes.Contains(text, []byte(`"`)); m.Exact { // hd explains quotes and JSON
 		if text, err = keyOfDescriptors(text, Script(p.Script)); err != nil {
 			return nil, "", err
@@ -34,7 +37,9 @@ func (Chain) FromExtended(text []byte, p chain.Plan, accountPath string) (pkcs8 
 func keyOfDescriptors(text []byte, script Script) (key []byte, _ error) {
 	for descriptor := range bytes.FieldsSeq(text) {
 		parts := rangedDescriptor.FindSubmatch(descriptor)
-		if parts == nil {
+		if script == Multisig {
+			return nil, fmt.Errorf("%w: the file must have only this signer's xprv; the descriptor goes into the rules, with xpubs", hd.ErrInvalid)
+		} else if parts == nil {
 			return nil, fmt.Errorf("%w: a descriptor must be wpkh(KEY/0/*) or tr(KEY/0/*), or the same for the branch 1", hd.ErrInvalid)
 		}
 		described := map[string]Script{"wpkh": P2WPKH, "tr": Taproot}[string(parts[2])]

@@ -13,20 +13,28 @@ import (
 	"github.com/conclave-vault/conclave/hsm/k256"
 )
 
-// hash computes what each input signs: BIP-143 for P2WPKH, and BIP-341 for Taproot.
+// hash computes what each input signs: BIP-143 for P2WPKH and multisig, and BIP-341 for Taproot.
 func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
 	tx := s.packet.tx
 	shared := txscript.NewTxSigHashes(tx, coins)
 	for i, in := range s.Inputs {
 		var digest []byte
 		var err error
-		if coin := coins.FetchPrevOutput(tx.TxIn[i].PreviousOutPoint); script == Taproot {
+		switch coin := coins.FetchPrevOutput(tx.TxIn[i].PreviousOutPoint); script {
+		case Taproot:
 			digest, err = txscript.CalcTaprootSignatureHash(shared, in.sighash, tx, i, coins)
-		} else {
+		case Multisig:
+			digest, err = txscript.CalcWitnessSigHash(in.shared.script, shared, in.sighash, tx, i, coin.Value)
+		case P2WPKH:
 			digest, err = txscript.CalcWitnessSigHash(coin.PkScript, shared, in.sighash, tx, i, coin.Value)
 		}
 		if err != nil {
 			return invalid(s.packet.inputs[i].name, "%v", err)
+		}
+		if in.shared != nil {
+			if err := in.shared.checkOthers(s.packet.inputs[i], in.key.PublicKey.SerializeCompressed(), digest); err != nil {
+				return err
+			}
 		}
 		signing := in.key.Signing([32]byte(digest))
 		signing.Taproot = script == Taproot
@@ -39,7 +47,8 @@ func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
 func (s *Spend) Signings() []hsm.ChildInput { return slices.Clone(s.signings) }
 
 // Signed takes the signatures of Signings. It returns the binary PSBT in its own version with them added, and the finished transaction.
-// Nothing else in the PSBT changes, except that it is marked as not modifiable.
+// That is nil while an input needs more signers. Nothing else in the PSBT changes, except that it is marked as not modifiable, and that a
+// multisig input gets its script.
 func (s *Spend) Signed(signatures [][]byte) (psbt, transaction []byte, err error) {
 	if len(signatures) != len(s.Inputs) {
 		return nil, nil, fmt.Errorf("there are %d signatures for %d inputs", len(signatures), len(s.Inputs))
@@ -50,13 +59,19 @@ func (s *Spend) Signed(signatures [][]byte) (psbt, transaction []byte, err error
 		if added, tx.TxIn[i].Witness, err = s.Inputs[i].attach(signature, s.signings[i].Taproot); err != nil {
 			return nil, nil, err
 		}
-		inputs[i] = inputs[i].with(added)
+		if inputs[i] = inputs[i].with(added); s.Inputs[i].shared != nil {
+			inputs[i], tx.TxIn[i].Witness = s.Inputs[i].shared.complete(inputs[i])
+		}
+	}
+	psbt = encodePSBT(slices.Concat([]section{s.packet.signedGlobal()}, inputs, s.packet.outputs))
+	if slices.ContainsFunc(tx.TxIn, func(in *wire.TxIn) bool { return in.Witness == nil }) {
+		return psbt, nil, nil
 	}
 	var final bytes.Buffer
 	if err := tx.Serialize(&final); err != nil {
 		return nil, nil, err
 	}
-	return encodePSBT(slices.Concat([]section{s.packet.signedGlobal()}, inputs, s.packet.outputs)), final.Bytes(), nil
+	return psbt, final.Bytes(), nil
 }
 
 // attach returns a signature as an entry of the PSBT, and as a witness.

@@ -32,6 +32,7 @@ type Input struct {
 
 	key     hd.Child
 	sighash txscript.SigHashType
+	shared  *sharedInput // nil unless the wallet is multisig
 }
 
 // Output is a payment, or change.
@@ -44,6 +45,9 @@ type Output struct {
 
 // Decode parses a PSBT in binary, base64 or hex, and applies the signer's checks of BIP-174.
 func (w Wallet) Decode(psbt []byte) (*Spend, error) {
+	if w.incomplete() {
+		return nil, errIncomplete
+	}
 	p, err := parsePSBT(psbt)
 	if err != nil {
 		return nil, err
@@ -104,7 +108,7 @@ var foreignEntries = []struct {
 
 func (w Wallet) input(s section, outpoint wire.OutPoint) (Input, *wire.TxOut, error) {
 	for _, foreign := range foreignEntries {
-		if _, found := s.get(foreign.kind); found {
+		if _, found := s.get(foreign.kind); found && (foreign.kind != inWitnessScript || w.policy == nil) {
 			return Input{}, nil, invalid(s.name, "it has %s, so it is not an unsigned %s input", foreign.what, w.Script)
 		}
 	}
@@ -119,9 +123,11 @@ func (w Wallet) input(s section, outpoint wire.OutPoint) (Input, *wire.TxOut, er
 	if !own {
 		return Input{}, nil, refused(s.name, "it is not this wallet's, or has no BIP-32 derivation within the wallet's range")
 	}
-	sighash, err := w.sighash(s)
-	address := w.Network.address(coin.PkScript)
-	return Input{Outpoint: outpoint.String(), Amount: coin.Value, Address: address, Path: key.Path, key: key, sighash: sighash}, coin, err
+	in := Input{Outpoint: outpoint.String(), Amount: coin.Value, Address: w.Network.address(coin.PkScript), Path: key.Path, key: key}
+	if in.sighash, err = w.sighash(s); err == nil && w.policy != nil {
+		in.shared, err = w.policy.input(s, key.Path)
+	}
+	return in, coin, err
 }
 
 // coin returns the output that an input spends. A P2WPKH signature covers only its own input's amount, so two requests that each lie
@@ -187,8 +193,8 @@ func (w Wallet) output(s section, out *wire.TxOut) (Output, error) {
 	return Output{Address: address, Amount: out.Value, Own: own, Path: key.Path}, err
 }
 
-// owner finds the wallet's key for a script. The section's first derivation only suggests a path: an address of one key needs no
-// second one. Its fingerprint is ignored, since programs name either the master key or the account.
+// owner finds the wallet's key for a script. The section's first derivation only suggests a path: all keys of an address have
+// the same last steps. Its fingerprint is ignored, since programs name either the master key or the account.
 func (w Wallet) owner(s section, script []byte, derivation, taprootDerivation byte) (key hd.Child, own bool, err error) {
 	var path hd.Path
 	if w.Account.HD() {

@@ -40,7 +40,7 @@ func newHolder(script Script, tree bool) holder {
 		extended = ""
 	}
 	spki := must(hsm.MarshalPublicKey(hsm.BIP32Secp256k1, key.PublicKey()))
-	return holder{Wallet{must(hd.NewAccount(spki, extended, 10)), Mainnet, script}, key}
+	return holder{Wallet{Account: must(hd.NewAccount(spki, extended, 10)), Network: Mainnet, Script: script}, key}
 }
 
 func (h holder) sign(in hsm.ChildInput) []byte {
@@ -166,7 +166,7 @@ func TestChangeIsDerivedAndNotBelieved(t *testing.T) {
 		"a foreign script": func(d *draft) { d.tx.TxOut[1].PkScript = foreignScript },
 		"no derivation":    func(d *draft) { d.outputs[1] = section{} },
 		"the same key as Taproot": func(d *draft) {
-			d.tx.TxOut[1].PkScript = Wallet{h.Account, Mainnet, Taproot}.script(must(h.Account.Child("1/3")))
+			d.tx.TxOut[1].PkScript = Wallet{Account: h.Account, Script: Taproot}.script(must(h.Account.Child("1/3")))
 		},
 		"an index outside the range": func(d *draft) {
 			spki := must(hsm.MarshalPublicKey(hsm.BIP32Secp256k1, h.key.PublicKey()))
@@ -309,7 +309,9 @@ func TestAddressesAndDescriptors(t *testing.T) {
 }
 
 func FuzzPSBT(f *testing.F) {
-	holders := []holder{newHolder(P2WPKH, true), newHolder(Taproot, true), newHolder(Taproot, false)}
+	a, b, _ := twoOfThree()
+	holders := []holder{newHolder(P2WPKH, true), newHolder(Taproot, true), newHolder(Taproot, false), a}
+	f.Add(uint8(3), (&draft{packet: *b.begin(f, b.draft().bytes())}).bytes())
 	for i, h := range holders {
 		d := h.draft()
 		d.claim(0, 60_000)

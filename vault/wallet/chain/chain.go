@@ -64,6 +64,26 @@ type MethodParser interface {
 	ParseMethod(text string) (string, error)
 }
 
+// DescriptorParser is a Chain that has multisig wallets.
+type DescriptorParser interface {
+	// ParseDescriptor returns fsm.WalletRules.Descriptor in its one spelling.
+	ParseDescriptor(network, text string) (string, error)
+}
+
+// Cosigner is an Account that can be one signer of several. Until it has joined them, its Address has only the extended keys.
+type Cosigner interface {
+	// Join returns the account whose addresses are those of the descriptor, which must have this account's key.
+	Join(descriptor string) (Account, error)
+}
+
+// Joined returns an account with the descriptor of its wallet's rules, if they have one.
+func Joined(a Account, descriptor string) (Account, error) {
+	if cosigner, can := a.(Cosigner); can && descriptor != "" {
+		return cosigner.Join(descriptor)
+	}
+	return a, nil
+}
+
 // Options are what a caller chooses for a new wallet. A chain refuses a network or a script that it does not have.
 type Options struct {
 	Network, Script string // as in fsm.Account; empty: the chain's default
@@ -75,6 +95,7 @@ type Plan struct {
 	Network, Script string        // with the defaults
 	Algorithm       hsm.Algorithm // one of those in the family's row
 	AccountPath     hd.Path       // of the wallet's key below the master key of a phrase
+	Multisig        bool          // as in fsm.Account; such a wallet is HD
 }
 
 // Address is one of a wallet's addresses, with what watch-only software needs to derive the others.

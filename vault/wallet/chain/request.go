@@ -23,7 +23,7 @@ type Request struct {
 	Confirmation fsm.Confirmation
 	Withdrawals  []Withdrawal // of single payments, in place of the two above
 
-	// Rules are the wallet's. They say which contracts a chain decodes as batches. The keeper sets them.
+	// Rules are the wallet's. They say which contracts a chain decodes as batches, and which Safes count. The keeper sets them.
 	Rules *fsm.WalletRules
 }
 

@@ -2,6 +2,7 @@ package ethereum
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"unicode/utf8"
@@ -41,18 +42,25 @@ func (a account) decode(r chain.Request) (d decoded, err error) {
 	case len(r.Transaction) > 0:
 		digest, err = d.readTransaction(a, r, sender)
 	case len(r.TypedData) > 0:
-		digest, err = d.readTypedData(r.TypedData)
+		digest, err = d.readTypedData(r.TypedData, r.Rules)
 	default:
 		digest, err = d.readMessage(r.Message)
 	}
 	if err != nil {
 		return d, err
 	}
-	d.Command.Transfer.From, d.Inputs = spelled(sender), []hsm.WalletInput{child.Signing(digest).ForWallet()}
+	d.Inputs = []hsm.WalletInput{child.Signing(digest).ForWallet()}
+	d.Reaches(child.Path)
+	if d.Command.Transfer.BySafe {
+		if r.ToPath != "" { // the limit for own addresses would let funds that need several signers pass to a single one
+			return d, errors.New("to_path: an owner's address is not the Safe's own, so a payment to it counts like any other")
+		}
+		return d, nil
+	}
+	d.Command.Transfer.From = spelled(sender)
 	if len(r.Transaction) == 0 { // signing a message again gives nobody anything new, so it counts once for each signer
 		d.Command.Consumes = []string{fmt.Sprintf("%s/%x", spelled(sender), digest)}
 	}
-	d.Reaches(child.Path)
 	return d, d.recogniseOwn(a, r.ToPath)
 }
 
@@ -154,10 +162,37 @@ func describeSafe(t *fsm.Transfer, s *SafeTransaction) {
 	}
 }
 
-func (d *decoded) readTypedData(text []byte) (digest [32]byte, _ error) {
+// countedTransfer describes a SafeTx as a transaction of the Safe itself, if the rules, which may be nil, count that Safe and the inner
+// call only pays. The Safe executes at most one message for each nonce. Its execTransaction names no nonce, and so never counts.
+func countedTransfer(rules *fsm.WalletRules, m *TypedData) (t fsm.Transfer, counts bool) {
+	s := m.Safe
+	if s == nil || rules == nil || !s.Nonce.IsUint64() {
+		return t, false
+	}
+	listed := rules.Chain(m.ChainID)
+	_, ofToken := tokenCalls[s.Inner.Kind]
+	if listed == nil || !slices.Contains(listed.CountedSafes, spelled(s.Safe)) || !ofToken && s.Inner.Kind != Transfer {
+		return t, false
+	}
+	t = fsm.Transfer{Kind: fsm.KindTransfer, ChainID: m.ChainID, From: spelled(s.Safe), BySafe: true, Payments: payments(s.Inner)}
+	if s.Inner.Kind == Transfer && s.Inner.To == s.Safe { // what Safe's own software calls a rejection
+		t.Kind, t.Payments = fsm.KindCancellation, nil
+	} else if s.Inner.Kind == TokenTransferFrom {
+		t.Details = []string{fsm.TakenFrom + spelled(s.Inner.Owner)}
+	}
+	return t, true
+}
+
+func (d *decoded) readTypedData(text []byte, rules *fsm.WalletRules) (digest [32]byte, _ error) {
 	m, err := ParseTypedData(text)
 	if err != nil {
 		return digest, err
+	}
+	if t, counts := countedTransfer(rules, m); counts {
+		nonce := m.Safe.Nonce.Uint64()
+		d.signsMessage(t, m.Digest)
+		d.Command.Nonce, d.Command.Consumes = &nonce, []string{fsm.ConsumedNonce(t.ChainID, t.From, nonce)}
+		return m.Digest, nil
 	}
 	t := fsm.Transfer{Kind: fsm.KindTypedData, ChainID: m.ChainID, Contract: spelled(m.Contract), Method: m.PrimaryType, Data: m.Digest[:]}
 	for _, a := range m.Allowances {

@@ -25,6 +25,12 @@ const (
 	VPub, VPrv Version = 0x045f1cf6, 0x045f18bc
 )
 
+// The versions of SLIP-132 for an account in a P2WSH multisig wallet, which begin with a capital Z or V.
+const (
+	MultisigZPub, MultisigZPrv Version = 0x02aa7ed3, 0x02aa7a99
+	MultisigVPub, MultisigVPrv Version = 0x02575483, 0x02575048
+)
+
 // MaxExtended bounds the stored form of an extended key, in bytes.
 const MaxExtended = 256
 

@@ -21,7 +21,7 @@ type Import struct {
 	Exact    bool   // the text leads all the way to the account, even if it is only a master key
 }
 
-var privateVersions = map[Version]string{XPrv: "xprv", TPrv: "tprv", ZPrv: "zprv", VPrv: "vprv"}
+var privateVersions = map[Version]string{XPrv: "xprv", TPrv: "tprv", ZPrv: "zprv", VPrv: "vprv", MultisigZPrv: "Zprv", MultisigVPrv: "Vprv"}
 
 // FromExtended is FromPhrase for a key expression of BIP-380, "[fingerprint/path]xprv…/steps", in which only the key is required. The
 // account is derived from a master key, and any other key is the account itself. Errors never quote the text.

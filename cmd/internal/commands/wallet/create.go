@@ -49,14 +49,14 @@ func newWallet(e *cli.Env, use, short string, prepare func(context.Context, *cli
 	f.StringVar(&req.Chain, "chain", "", "ethereum, also for other EVM chains, or bitcoin")
 	f.StringVar(&rules, "rules", "", "`file` with the rules, in YAML or JSON; - is stdin")
 	f.StringVar(&req.Network, "network", "", "Bitcoin: mainnet, testnet, signet or regtest (default: mainnet)")
-	f.StringVar(&req.Script, "script", "", "Bitcoin: p2wpkh, or taproot, which needs soft tokens on every node (default: p2wpkh)")
+	f.StringVar(&req.Script, "script", "", "Bitcoin: p2wpkh, or with soft tokens on every node taproot or multisig (default: p2wpkh)")
 	f.StringVar(&req.Class, "class", fsm.ClassStandard, "class whose controls apply to the wallet's key, except for its periods")
 	f.StringVar(&req.Description, "description", "", "description of the wallet")
 	listflag.LinesVar(f, &labels, "label", "`name=value`, repeatable; users=a,b lists who may use the wallet")
 	cli.Required(c, "chain", "rules")
 	cli.Complete(c, "chain", wallet.Families()...)
 	cli.Complete(c, "network", "mainnet", "testnet", "signet", "regtest")
-	cli.Complete(c, "script", "p2wpkh", "taproot")
+	cli.Complete(c, "script", "p2wpkh", "taproot", "multisig")
 	e.CompleteFlag(c, "class", cli.ClassNames)
 	return c, req
 }
@@ -99,7 +99,7 @@ anyone who still has the phrase or the key.`
 	f.StringVar(&from.phrase, "phrase-file", "", "`file` with the words of an English BIP-39 phrase; - is stdin")
 	f.StringVar(&from.passphrase, "passphrase-file", "", "`file` with the phrase's passphrase, if it has one")
 	f.StringVar(&from.path, "account-path", "",
-		"`path` of the account below the master key (default: the first account of BIP-44, BIP-84 or BIP-86)")
+		"`path` of the account below the master key (default: the first account of BIP-44, BIP-48, BIP-84 or BIP-86)")
 	f.StringVar(&from.key, "key-file", "", "`file` with an xprv, or a private key as 64 hexadecimal digits; - is stdin")
 	c.MarkFlagsOneRequired("phrase-file", "key-file")
 	for _, ofPhrase := range []string{"phrase-file", "passphrase-file"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -132,6 +133,9 @@ func addressCommand(e *cli.Env) *cobra.Command {
 			switch {
 			case xpub && reply.GetXpub() == "":
 				return cli.BadArgument("wallet "+name+" has a single key, and so no xpub", "")
+			case !xpub && reply.GetAddress() == "":
+				return kind.New(kind.KeyState, "wallet "+name+" has no addresses until its rules have a descriptor",
+					map[string]string{kind.MetaTry: "conclave wallet address " + name + " --xpub, which prints its key for the descriptor"})
 			case descriptor && len(reply.GetDescriptors()) == 0:
 				return cli.BadArgument("only a Bitcoin wallet has output descriptors", "")
 			case xpub:

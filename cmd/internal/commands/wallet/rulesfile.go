@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,9 @@ import (
 // maxRulesFile leaves room for comments around the largest rules that the cluster accepts.
 const maxRulesFile = 1 << 20
 
+// privateInDescriptor finds an xprv in any of its versions before it is sent to a cluster.
+var privateInDescriptor = regexp.MustCompile(`\b[A-Za-z]prv[0-9A-Za-z]{20}`)
+
 // rulesFile is a wallet's rules as people write them. The cluster checks what they mean.
 type rulesFile struct {
 	Period            time.Duration `yaml:"period"`
@@ -30,6 +34,7 @@ type rulesFile struct {
 	DenyLists         names         `yaml:"deny_lists,omitempty,flow"`
 	StopAfterRefusals uint32        `yaml:"stop_after_refusals,omitempty"`
 	ChangeAddresses   uint32        `yaml:"change_addresses,omitempty"`
+	Descriptor        word          `yaml:"descriptor,omitempty"`
 	Chains            []chainRules  `yaml:"chains"`
 }
 
@@ -50,6 +55,8 @@ type chainRules struct {
 	Safes       []word           `yaml:"safes,omitempty"`
 	MaxCalldata uint32           `yaml:"max_calldata,omitempty"`
 	Batches     []word           `yaml:"batches,omitempty"`
+
+	CountedSafes []word `yaml:"counted_safes,omitempty"`
 }
 
 type fees struct {
@@ -188,6 +195,9 @@ func (f rulesFile) Message() (*vaultpb.WalletRules, error) {
 	}
 	rules := &vaultpb.WalletRules{Period: durationpb.New(f.Period), Rescue: string(f.Rescue), Addresses: f.Addresses, Messages: f.Messages}
 	rules.DenyLists, rules.StopAfterRefusals, rules.ChangeAddresses = f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses
+	if rules.MultisigDescriptor = string(f.Descriptor); privateInDescriptor.MatchString(rules.GetMultisigDescriptor()) {
+		return nil, errors.New("descriptor has a private key, which must stay with its signer: give its xpub")
+	}
 	if a := f.Approvers; a != nil {
 		if a.Count == 0 {
 			return nil, errors.New("approvers needs a count of at least 1")
@@ -207,7 +217,7 @@ func (f rulesFile) Message() (*vaultpb.WalletRules, error) {
 func (c chainRules) toPB() (*vaultpb.ChainRules, error) {
 	chain := &vaultpb.ChainRules{
 		ChainId: c.ChainID, Native: string(c.Native), Safes: converted[string](c.Safes), MaxCalldata: c.MaxCalldata,
-		Batches: converted[string](c.Batches),
+		Batches: converted[string](c.Batches), CountedSafes: converted[string](c.CountedSafes),
 		Fees: &vaultpb.FeeRules{
 			PerTransaction: string(c.Fees.PerTransaction), PerPeriod: string(c.Fees.PerPeriod), DataPerByte: string(c.Fees.DataPerByte),
 		},
@@ -249,6 +259,7 @@ func converted[To, From ~string](all []From) []To {
 func formatRules(r *vaultpb.WalletRules) (string, error) {
 	f := rulesFile{Period: r.GetPeriod().AsDuration(), Rescue: word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
 	f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses = r.GetDenyLists(), r.GetStopAfterRefusals(), r.GetChangeAddresses()
+	f.Descriptor = word(r.GetMultisigDescriptor())
 	if a := r.GetApprovers(); a != nil {
 		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount(), a.GetPasskeys()}
 	}
@@ -267,7 +278,7 @@ func chainOf(c *vaultpb.ChainRules) chainRules {
 	chain := chainRules{
 		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: converted[word](c.GetSafes()), MaxCalldata: c.GetMaxCalldata(),
 		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())}, Tokens: map[string]token{},
-		Batches: converted[word](c.GetBatches()),
+		Batches: converted[word](c.GetBatches()), CountedSafes: converted[word](c.GetCountedSafes()),
 	}
 	for _, t := range c.GetTokens() {
 		chain.Tokens[t.GetSymbol()] = token{word(t.GetContract()), new(t.GetDecimals())}

@@ -108,10 +108,13 @@ func signCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(reply.GetPsbt()) > 0 && len(reply.GetTransaction()) == 0 {
+				defer e.Say("The transaction is not finished: give the signed PSBT to another signer.")
+			}
 			return showSigned(e, reply, out)
 		})
 	c.Long = `Sign a transaction or a message. The command prints an Ethereum transaction or a message's signature in hex, and a PSBT in
-base64. For Bitcoin, --field hex prints the finished transaction. Nothing is broadcast.
+base64. For Bitcoin, --field hex prints the finished transaction, once it has enough signers. Nothing is broadcast.
 
 An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction is the JSON that TronWeb or a node has built, or its
 raw_data_hex, and is printed in hex. A Solana transaction is read and printed in base64.
