@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/tang/tangkey"
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet/tron"
 )
 
 // TestTheReferenceIsCurrent compares the generated part of each page with the code. `make generate` rewrites it.
@@ -208,6 +209,7 @@ func limitPage(p *page) {
 		"addresses in all lists and their staged changes", count(fsm.MaxAllListed), "refusals before a wallet stops", count(fsm.MaxRefusals),
 		"data of a contract call, or a plain message", size(fsm.MaxCalldata),
 		"Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
+		"Tron transaction in JSON", size(tron.MaxInput), "memo", size(fsm.MaxMemo),
 		"PSBT", size(bitcoin.MaxPSBT), "inputs of a PSBT", count(bitcoin.MaxInputs), "outputs of a PSBT", count(bitcoin.MaxOutputs))
 	section("Cluster",
 		"nodes", count(fsm.MaxNodes), "custodians", count(fsm.MaxCustodians), "unused join tokens", count(fsm.MaxJoinTokens),

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/btcsuite/btcd/btcutil/base58"
+
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
@@ -16,6 +18,7 @@ func TestHotWallet(t *testing.T) {
 	admin := p.who("")
 	p.write("rules.yaml", b.Take("yaml"))
 	p.write("btc.yaml", b.Take("yaml"))
+	p.write("tron.yaml", b.Take("yaml"))
 	for _, name := range []string{"pay", "theft", "large", "rescue"} {
 		p.write(name+".json", b.Take("json"))
 	}
@@ -53,12 +56,28 @@ func TestHotWallet(t *testing.T) {
 	p.sees(b, "wallet address", `^bc1q`)
 	p.sees(b, "wallet address", `^wpkh\(.*/0/\*\)#`, `^wpkh\(.*/1/\*\)#`)
 
+	p.sees(b, "wallet create", `^chain +tron`)
+	p.sees(b, "wallet address", `^T\w{33}$`)
+	p.write("usdt.json", tronTransfer(t, strings.TrimSpace(admin.ok(t, "wallet", "address", "treasury/tron").out)))
+	p.sees(b, "wallet sign", `^0a[0-9a-f]+$`)
+
 	p.sees(b, "wallet sign", `this rescues its funds`)
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "wallet rescue", `opens every transfer`)
 	p.sees(b, "wallet rescue", `^rescue +open to rescuer until .*spent 0 of 0.5 on chain 1$`)
 	p.sees(b, "key destroy", `confirms that it is empty`)
 	p.hasNoEvent()
+}
+
+// tronTransfer is a node's answer for a transfer of 25 USDT.
+func tronTransfer(t *testing.T, sender string) string {
+	owner, _, err := base58.CheckDecode(sender)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const answer = `{"result": {"result": true}, "transaction": {"raw_data_hex": "0a02000122080101010101010101` +
+		`40e0bcd4f7ac345aae01081f12a9010a31%x12740a1541%x121541a614f803b6fd780986a42c78ec9c7f77e6ded13c2244a9059cbb%064x%064x90018087a70e"}}`
+	return fmt.Sprintf(answer, "type.googleapis.com/protocol.TriggerSmartContract", owner, 7, 25_000_000)
 }
 
 // TestWalletRules runs that page's examples.

@@ -7,12 +7,14 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet/tron"
 )
 
 // chains has one entry for each row of fsm's table of families. No other file imports a chain's package.
 var chains = []chain.Chain{
 	ethereum.Chain{},
 	bitcoin.Chain{},
+	tron.Chain{},
 }
 
 // Families lists the names of the chains.

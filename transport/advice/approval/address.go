@@ -14,7 +14,7 @@ import (
 const group = 4
 
 // address matches the forms of EIP-55, BIP-173 and Base58Check. An address of another form is still shown in full, only without groups.
-var address = regexp.MustCompile(`\b(?:0x[0-9a-fA-F]{40}|(?:bc|tb|bcrt)1[a-z0-9]{11,87}|[123mn][1-9A-HJ-NP-Za-km-z]{25,34})\b`)
+var address = regexp.MustCompile(`\b(?:0x[0-9a-fA-F]{40}|(?:bc|tb|bcrt)1[a-z0-9]{11,87}|[123mnT][1-9A-HJ-NP-Za-km-z]{25,34})\b`)
 
 var unchecked = regexp.MustCompile(`\b0x[0-9a-f]{40}\b`)
 

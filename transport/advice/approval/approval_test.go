@@ -78,6 +78,12 @@ func TestHeadlines(t *testing.T) {
 		Name: "cold", Terms: fsm.Terms{Network: "mainnet", Assets: []fsm.Asset{{Symbol: "BTC", Decimals: 8}}},
 		Transfer: fsm.Transfer{Kind: fsm.KindTransfer, Payments: []fsm.Payment{{To: "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", Amount: "5"}}},
 	}
+	lending := func(kind fsm.TransferKind) fsm.SignTransfer {
+		return fsm.SignTransfer{
+			Name: "hot", Terms: fsm.Terms{Family: fsm.Tron, Assets: []fsm.Asset{{Symbol: "TRX", Decimals: 6}}},
+			Transfer: fsm.Transfer{Kind: kind, Delegation: fsm.Delegation{To: "TSeJkUh4Qv67VNFwY8LaAxERygNdy6NQZK", Staked: "9000500000"}},
+		}
+	}
 	rule := fsm.Rule{Who: "bob", Actions: []string{"key.sign", "auditor"}, Scope: "pay"}
 	for _, c := range []struct {
 		command fsm.Command
@@ -99,6 +105,8 @@ func TestHeadlines(t *testing.T) {
 		{fsm.ChangeAddressList{Name: "shops", Addresses: []string{shop}}, "Add 0x6666…6666 to allow list shops"},
 		{fsm.ChangeAddressList{Name: "bad", Kind: fsm.ListKind{Deny: true}, Remove: true, Count: 4000},
 			"Remove 4,000 addresses from deny list bad"},
+		{lending(fsm.KindDelegation), "Lend the energy of 9,000.5 TRX on Tron to its own address TSeJkU…NQZK"},
+		{lending(fsm.KindUndelegation), "Take back the energy of 9,000.5 TRX on Tron from its own address TSeJkU…NQZK"},
 		{coins, "Pay 0.00000005 BTC on Bitcoin to bc1qw5…f3t4"},
 		{fsm.SignTransfer{Name: "hot", Transfer: fsm.Transfer{Kind: fsm.KindMessage, Data: []byte("Log\nin")}}, `Sign the message "Log\nin"`},
 		{fsm.SetRescue{Name: "hot", Plan: &fsm.RescuePlan{By: "bob", To: shop, For: day}},

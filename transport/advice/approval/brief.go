@@ -210,7 +210,9 @@ func (b *Brief) reword(f Fact) string {
 }
 
 // freeText are the last words of fields whose value a user chooses, and which stay exactly as they are.
-var freeText = []string{"name", "key", "description", "purpose", "message", "messages", "data", "target", "labels", "id", "who", "list"}
+var freeText = []string{
+	"name", "key", "description", "purpose", "message", "messages", "memo", "data", "target", "labels", "id", "who", "list",
+}
 
 // value rewrites a value that, as a whole, is a duration, a time, an action or an identity.
 func value(name, text string) string {

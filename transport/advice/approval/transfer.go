@@ -94,6 +94,13 @@ func transferAct(c fsm.SignTransfer, terms []Fact) string {
 		return fmt.Sprintf("sign the message %q", text)
 	case fsm.KindCancellation:
 		parts = []string{phrase("cancel a transaction", on)}
+	case fsm.KindDelegation, fsm.KindUndelegation:
+		verb, preposition := "lend", "to"
+		if t.Kind == fsm.KindUndelegation {
+			verb, preposition = "take back", "from"
+		}
+		staked := totals(c.Terms, []fsm.Payment{{Amount: t.Delegation.Staked}})
+		return phrase(verb, "the energy of", staked, on, preposition, "its own address", Short(t.Delegation.To))
 	case fsm.KindCall:
 		parts = []string{phrase("call", t.Method, "at contract", Short(t.Contract), on)}
 	case fsm.KindTypedData:

@@ -81,34 +81,13 @@ func (a account) Address(path string) (chain.Address, error) {
 }
 
 // Recover implements chain.Account. Without paths, it writes the key of the first address.
-func (a account) Recover(private []byte, paths []hd.Path) (all chain.Secrets, _ error) {
-	secret, err := a.keys.WithSecret(private)
+func (a account) Recover(private []byte, paths []hd.Path) (chain.Secrets, error) {
+	var keys []chain.AddressKey
+	xprv, err := a.keys.Recover(private, paths, func(c hd.Child, scalar []byte) {
+		keys = append(keys, chain.AddressKey{Path: c.Path.String(), Address: AddressOf(c).String(), PrivateKey: hex.EncodeToString(scalar)})
+	})
 	if err != nil {
-		return all, err
+		return chain.Secrets{}, err
 	}
-	defer secret.Wipe()
-	if a.keys.HD() {
-		all.XPrv = secret.ExtendedPrivate(hd.XPrv)
-	}
-	if !a.keys.HD() || len(paths) == 0 {
-		first, err := a.keys.Child("")
-		if err != nil {
-			return chain.Secrets{}, err
-		}
-		paths = []hd.Path{first.Path}
-	}
-	for _, path := range paths {
-		child, err := secret.At(path)
-		if err != nil {
-			return chain.Secrets{}, err
-		}
-		scalar, err := secret.Scalar(child)
-		if err != nil {
-			return chain.Secrets{}, err
-		}
-		key := chain.AddressKey{Path: child.Path.String(), Address: AddressOf(child).String(), PrivateKey: hex.EncodeToString(scalar)}
-		all.Keys = append(all.Keys, key)
-		clear(scalar)
-	}
-	return all, nil
+	return chain.Secrets{Keys: keys, XPrv: xprv}, nil
 }

@@ -60,3 +60,36 @@ func (s Secret) Scalar(c Child) ([]byte, error) {
 	defer child.Wipe()
 	return child.Bytes(), nil
 }
+
+// Recover checks the account's private key, and returns its xprv if it is HD. It calls each with the key at every path, or else with that
+// of the first address, and wipes that key afterwards. The caller wipes private.
+func (a *Account) Recover(private []byte, paths []Path, each func(c Child, scalar []byte)) (xprv string, _ error) {
+	secret, err := a.WithSecret(private)
+	if err != nil {
+		return "", err
+	}
+	defer secret.Wipe()
+	if !a.HD() || len(paths) == 0 {
+		first, err := a.Child("")
+		if err != nil {
+			return "", err
+		}
+		paths = []Path{first.Path}
+	}
+	for _, path := range paths {
+		child, err := secret.At(path)
+		if err != nil {
+			return "", err
+		}
+		scalar, err := secret.Scalar(child)
+		if err != nil {
+			return "", err
+		}
+		each(child, scalar)
+		clear(scalar)
+	}
+	if a.HD() {
+		xprv = secret.ExtendedPrivate(XPrv)
+	}
+	return xprv, nil
+}

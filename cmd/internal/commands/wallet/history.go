@@ -38,6 +38,12 @@ func effect(o cli.Object) any {
 		}
 		parts = append(parts, part)
 	}
+	if d, is := o.Get("delegation").(cli.Object); is {
+		parts = append(parts, "energy of "+cli.TextOf(d.Get("amount"))+" "+cli.TextOf(d.Get("asset"))+" for "+cli.TextOf(d.Get("to")))
+	}
+	if memo := cli.TextOf(o.Get("memo")); memo != "" {
+		parts = append(parts, fmt.Sprintf("memo %q", memo))
+	}
 	change, _ := cli.RowsOf(o.Get("change"))
 	for _, c := range change {
 		parts = append(parts, "change of "+cli.TextOf(c.Get("amount"))+" to "+cmp.Or(cli.TextOf(c.Get("path")), cli.TextOf(c.Get("address"))))
@@ -81,7 +87,8 @@ func historyCommand(e *cli.Env) *cobra.Command {
 			return e.WriteText(allowancesTable(first.GetAllowances()))
 		})
 	c.Long = `List everything that a wallet has signed, oldest first, for reconciliation with the chain. A signature cannot be recalled, so
-each transaction can still be mined until another one has used its nonce or one of its inputs. The open allowances follow.`
+each transaction can still be mined until another one has used its nonce or one of its inputs. On Tron and Solana, it can be
+mined until it expires. The open allowances follow.`
 	pages.Flags(c)
 	sheet = cli.NewListing(e, c, sheetColumns, sheetColumns)
 	c.Flags().Lookup("csv").Usage = "print all of it as CSV, with a row for each input, payment, change and fee"

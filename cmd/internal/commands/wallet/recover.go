@@ -44,7 +44,7 @@ The file is not encrypted, and no rule or limit binds anyone who has it. See con
 	f.StringVar(&flags.reason, "reason", "", "why the keys are needed, for the custodians")
 	f.StringVar(&flags.out, "out", "", "new `file` for the request or, with --answer, for the private keys")
 	listflag.LinesVar(f, &flags.answers, "answer", "`file` with a custodian's answer (repeatable)")
-	listflag.Var(f, &flags.paths, "path", "with --answer: the `paths` of an Ethereum HD wallet whose keys are written (default: 0/0)")
+	listflag.Var(f, &flags.paths, "path", "with --answer: the `paths` of an Ethereum or Tron HD wallet whose keys are written (default: 0/0)")
 	cli.Required(c, "config", "out")
 	c.MarkFlagsOneRequired("reason", "answer")
 	return c

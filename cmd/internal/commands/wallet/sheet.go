@@ -85,6 +85,11 @@ func sheetRows(t *vaultpb.SignedTransaction) (all []sheetRow) {
 		}
 		all = append(all, row)
 	}
+	if d := t.GetDelegation(); d != nil {
+		row := base
+		row.Entry, row.Amount, row.Asset, row.Address = "staked", d.GetAmount(), d.GetAsset(), d.GetTo()
+		all = append(all, row)
+	}
 	coins("change", t.GetChange())
 	if t.GetMaxFee() != "" {
 		base.Entry, base.Amount = "max_fee", t.GetMaxFee()
