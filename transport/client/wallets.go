@@ -25,7 +25,7 @@ func (c *Client) Wallets() Wallets { return Wallets{c} }
 // Wallet describes a wallet. [Client.GetWallet] also has its rules.
 type Wallet struct {
 	Name     string
-	Chain    string // "ethereum" or "bitcoin"
+	Chain    string // "ethereum", "bitcoin", "tron" or "solana"
 	Address  string // of an HD wallet: at the path 0/0
 	State    KeyState
 	Held     bool // after a restore or a recovery, it signs nothing until it is released
@@ -37,7 +37,7 @@ type Wallet struct {
 
 // WalletLimit is the use of one limit in the current period. Amounts are exact decimals in whole units of the asset, such as "0.25".
 type WalletLimit struct {
-	ChainID   uint64 // 0 for Bitcoin
+	ChainID   uint64 // 0 except for Ethereum
 	Asset     string
 	To        []string // addresses, "own", "any" or "fees"
 	Spent     string

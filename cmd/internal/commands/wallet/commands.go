@@ -16,7 +16,7 @@ func Commands(e *cli.Env) []*cobra.Command { return []*cobra.Command{walletComma
 
 func walletCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "wallet", Short: "Sign Ethereum and Bitcoin transactions under spending rules",
+		Use: "wallet", Short: "Sign blockchain transactions under spending rules",
 		Long: `A wallet is a key that signs only the transactions that its rules allow. Use conclave key to suspend, revoke or destroy it,
 and grant the action sign to let someone use it. See conclave help hot-wallet.`,
 	}

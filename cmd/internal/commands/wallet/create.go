@@ -46,7 +46,7 @@ func newWallet(e *cli.Env, use, short string, prepare func(context.Context, *cli
 		return showWallet(e, reply, err)
 	})
 	f := c.Flags()
-	f.StringVar(&req.Chain, "chain", "", "ethereum, also for other EVM chains, or bitcoin")
+	f.StringVar(&req.Chain, "chain", "", "ethereum (also for other EVM chains), bitcoin, tron or solana")
 	f.StringVar(&rules, "rules", "", "`file` with the rules, in YAML or JSON; - is stdin")
 	f.StringVar(&req.Network, "network", "", "Bitcoin: mainnet, testnet, signet or regtest (default: mainnet)")
 	f.StringVar(&req.Script, "script", "", "Bitcoin: p2wpkh, or with soft tokens on every node taproot or multisig (default: p2wpkh)")

@@ -1,2 +1,2 @@
-// Package wallet has the commands that create wallets, set their rules, and sign Ethereum and Bitcoin transactions with them.
+// Package wallet has the commands that create wallets, set their rules, and sign transactions with them.
 package wallet
