@@ -66,8 +66,46 @@ func TestHashesConfirmNoGuess(t *testing.T) {
 	}
 }
 
+func TestASecondSecretTakesOverSealing(t *testing.T) {
+	first, second, text := [Size]byte{1}, [Size]byte{2}, []byte("text")
+	k := New(first)
+	k.Extend(second, false)
+	before := k.Seal(nil, text, nil)
+	k.Extend(second, true)
+	k.Extend(second, false) // there is no way back
+	after := k.Seal(nil, text, nil)
+	changed := bytes.Clone(after)
+	changed[len(changed)-1] ^= 1
+
+	both, wrong := New(first), New(first)
+	both.Extend(second, false)
+	wrong.Extend([Size]byte{3}, false)
+	for name, c := range map[string]struct {
+		key    *Key
+		sealed []byte
+		want   error
+	}{
+		"both secrets, an earlier record": {both, before, nil},
+		"both secrets, a later record":    {both, after, nil},
+		"both secrets, a changed record":  {both, changed, ErrOpen},
+		"the first, an earlier record":    {New(first), before, nil},
+		"the first, a later record":       {New(first), after, ErrIncomplete},
+		"a wrong second secret":           {wrong, after, ErrOpen},
+		"another node's key":              {New([Size]byte{3}), after, ErrOpen},
+	} {
+		if got, err := c.key.Open(nil, c.sealed, nil); !errors.Is(err, c.want) || err == nil && !bytes.Equal(got, text) {
+			t.Errorf("%s: %q, %v; want %v", name, got, err, c.want)
+		}
+	}
+	if k.Tag("a") != New(first).Tag("a") || k.Mask(1, second) != New(first).Mask(1, second) {
+		t.Error("tags or masks have changed")
+	}
+}
+
 func FuzzOpen(f *testing.F) {
 	k := New([Size]byte{})
+	f.Add(k.Seal(nil, []byte("text"), nil))
+	k.Extend([Size]byte{1}, true)
 	f.Add(k.Seal(nil, []byte("text"), nil))
 	f.Fuzz(func(t *testing.T, sealed []byte) {
 		if got, err := k.Open(nil, sealed, nil); err == nil && string(got) != "text" {

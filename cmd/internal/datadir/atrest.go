@@ -28,23 +28,39 @@ type Keys struct {
 }
 
 // OpenKeys asks the token for the keys of its data directory.
-func OpenKeys(t hsm.Token) (a Keys, err error) {
-	if a.Secret, err = logkey.Of(t.Exchange()); err != nil {
+func OpenKeys(t hsm.Token, seed members.Seed) (a Keys, err error) {
+	if a.Secret, err = LogSecret(t, seed); err != nil {
 		return a, err
 	}
-	a.Logs = a.Secret.Key()
+	a.Logs = keyOf(a.Secret, seed)
 	a.Ring, err = store.OpenKeyring(context.Background(), t.Storage()) // like opening the token, it is not interrupted
 	return a, err
 }
 
 // LogKey returns only the key of the logs.
-func LogKey(t hsm.Token) (*datakey.Key, error) {
-	secret, err := logkey.Of(t.Exchange())
+func LogKey(t hsm.Token, seed members.Seed) (*datakey.Key, error) {
+	secret, err := LogSecret(t, seed)
 	if err != nil {
 		return nil, err
 	}
 	defer secret.Wipe()
-	return secret.Key(), nil
+	return keyOf(secret, seed), nil
+}
+
+// LogSecret returns the secrets of the logs. It refuses a copy of the token that lacks the directory's seed.
+func LogSecret(t hsm.Token, seed members.Seed) (*logkey.Secret, error) {
+	if err := ownSeed(t, seed); err != nil {
+		return nil, err
+	}
+	return logkey.Of(t, seed.Original)
+}
+
+func keyOf(secret *logkey.Secret, seed members.Seed) *datakey.Key {
+	key := secret.Key()
+	if seed.Seals && secret.Second != nil {
+		key.Extend(*secret.Second, true)
+	}
+	return key
 }
 
 // OwnToken refuses another node's token before any sealed file is read: under its keys all of them would look damaged, and be replaced.

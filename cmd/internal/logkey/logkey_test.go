@@ -29,9 +29,9 @@ func backupKey(t testing.TB, generation uint32) *ceremony.BackupIdentity {
 
 func TestATokenHasOneKey(t *testing.T) {
 	of := func(exchange *ecdh.PrivateKey) [32]byte {
-		s, err := Of(exchange)
+		first, err := fromExchange(exchange)
 		must(t, err)
-		return s.Bytes
+		return [32]byte(first)
 	}
 	a, err := ecdh.P256().GenerateKey(rand.Reader)
 	must(t, err)
@@ -81,6 +81,7 @@ func TestDepositsOutliveAMaster(t *testing.T) {
 func FuzzFiles(f *testing.F) {
 	with := backupKey(f, 1)
 	f.Add([]byte(prefix + strings.Repeat("ab", 32)))
+	f.Add([]byte(prefixOfTwo + strings.Repeat("ab", 64)))
 	f.Add([]byte(`[{"to":"AA==","sealed":[{"Type":"conclave-backup","Body":"AA=="}]}]`))
 	f.Add([]byte(`[{"sealed":[null]}]`))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // BenchmarkSealedWrites is what sealing adds to a node's time on the disk for a write: raft's log on real files, sealed and with a checksum only, in turns. The sealed
@@ -31,7 +32,7 @@ func BenchmarkSealedWrites(b *testing.B) {
 			t, err := soft.Create(filepath.Join(dir, "token"), pin, cheap)
 			must(err)
 			defer t.Close()
-			rest, err := datadir.OpenKeys(t)
+			rest, err := datadir.OpenKeys(t, members.Seed{})
 			must(err)
 			var stores [2]*store.Store
 			for i, sealer := range []store.Sealer{store.Checksum{}, rest.Ring} {

@@ -143,7 +143,7 @@ func (n *node) followRecord(ctx context.Context) error {
 		var err error
 		// A machine that took another one's place finds that one's record first, in the log.
 		if own, member := s.Node(n.membership.Node); member && slices.Equal(own.IdentityKey, n.membership.Key()) {
-			err = errors.Join(n.shown.follow(own, s.Cluster().Authority, s.Applied()), n.followMembership(own, s), n.depositLogKey(s))
+			err = errors.Join(n.shown.follow(own, s.Cluster().Authority, s.Applied()), n.followMembership(own, s), n.followLogKey(s))
 			if own.Witness != n.cfg.Witness && !warned {
 				warned = true
 				n.log.Warn("whether a node is a witness is fixed when it joins, so the setting has no effect; "+

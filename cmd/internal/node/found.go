@@ -52,13 +52,18 @@ func Init(cfg config.Config, dev bool, admin string, key crypto.PublicKey, life 
 		return err
 	}
 	defer func() { err = errors.Join(err, token.Close()) }()
+	seed, err := datadir.NewSeed(cfg.DataDir, token, fsm.FeatureLevel)
+	if err != nil {
+		return err
+	}
 	f, cert, err := members.Found(cfg.Member(), token, dev, members.Administrator{Name: admin, Key: key, Life: life}, time.Now())
 	if err != nil {
 		return err
 	}
+	f.Membership.Seed = seed
 	// The membership last, because with it the founding is over: without the entry the cluster would never begin, and without the
 	// administrator's certificate it would be nobody's.
-	if err := saveFounding(cfg.DataDir, token, f.Entry); err != nil {
+	if err := saveFounding(cfg.DataDir, token, seed, f.Entry); err != nil {
 		return err
 	}
 	if err := errors.Join(savePassing(cfg.DataDir, f.Authority), saveShown(filepath.Join(cfg.DataDir, datadir.CertificateFile), 0, f.Certificate)); err != nil {
@@ -120,7 +125,7 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 	if err := datadir.OwnToken(token, m); err != nil {
 		return err
 	}
-	if err := beforeGenesis(cfg.DataDir, token); err != nil {
+	if err := beforeGenesis(cfg.DataDir, token, m.Seed); err != nil {
 		return err
 	}
 	cert, err := members.Reissue(m, members.Administrator{Name: admin, Key: key, Life: life}, time.Now())
@@ -141,8 +146,8 @@ func Reissue(cfg config.Config, admin string, key crypto.PublicKey, life time.Du
 const genesisWithin = 10_000
 
 // beforeGenesis looks into the node's own log, which may be behind: the cluster has the last word.
-func beforeGenesis(dataDir string, t hsm.Token) error {
-	key, err := datadir.LogKey(t)
+func beforeGenesis(dataDir string, t hsm.Token, seed members.Seed) error {
+	key, err := datadir.LogKey(t, seed)
 	if err != nil {
 		return err
 	}
@@ -191,8 +196,8 @@ func (n *node) recordReissued(ctx context.Context) error {
 }
 
 // saveFounding keeps the first entry until the node starts. It names the first administrator.
-func saveFounding(dir string, t hsm.Token, entry []byte) error {
-	key, err := datadir.LogKey(t)
+func saveFounding(dir string, t hsm.Token, seed members.Seed, entry []byte) error {
+	key, err := datadir.LogKey(t, seed)
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,11 @@ func (n *node) redeem(ctx context.Context, t members.JoinToken) (members.Members
 	if err != nil {
 		return members.Membership{}, err
 	}
-	return n.askToJoin(ctx, t, payload)
+	m, err := n.askToJoin(ctx, t, payload)
+	if err == nil {
+		m.Seed, err = datadir.NewSeed(n.cfg.DataDir, n.token, m.Level)
+	}
+	return m, err
 }
 
 // askToJoin goes round the addresses of the token until one node gives an answer.

@@ -20,6 +20,8 @@ func (w *world) join(id fsm.NodeID, through *process) *process {
 	invitation := w.invite(id, through)
 	m, err := w.knock(id, token, invitation, through)
 	w.must(err)
+	m.Seed, err = datadir.NewSeed(w.config(id).DataDir, token, m.Level)
+	w.must(err)
 	w.must(datadir.SaveMembership(w.config(id).DataDir, m))
 	w.must(token.Close())
 	return w.start(id)

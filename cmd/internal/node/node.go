@@ -146,7 +146,7 @@ func (n *node) openJournal(context.Context) (err error) {
 	if err := datadir.OwnToken(n.token, n.membership); err != nil {
 		return err
 	}
-	if n.rest, err = datadir.OpenKeys(n.token); err != nil {
+	if n.rest, err = datadir.OpenKeys(n.token, n.membership.Seed); err != nil {
 		return err
 	}
 	if err := datadir.SettleEvents(n.cfg.DataDir, datadir.RaftStorage(n.cfg.DataDir), n.rest); err != nil {
@@ -352,7 +352,7 @@ func (n *node) openHealth(context.Context) error {
 	n.health.Logs = n.logsTrouble
 	n.health.ServeEpoch(n.replica.State)
 	n.health.ServePIN(n.token, n.log)
-	n.health.ServeLogKey(n.token, n.log)
+	n.health.ServeLogKey(n.cfg.DataDir, n.token, n.log)
 	n.health.ServeKeystore(n.cfg, n.token, n.replica.State, n.log)
 	return nil
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -121,7 +122,13 @@ func (w *world) restored(saved string, logs []string, complete bool) *fsm.State 
 	w.must(s.Open())
 	state := s.State()
 	w.must(s.Close())
-	key, err := datadir.LogKey(t)
+	seed, err := datadir.RecordedSeed(cfg.DataDir, t)
+	w.must(err)
+	master, _ := state.Master()
+	if seed.Original != (state.FeatureLevel() >= datadir.SeedLevel) || seed.Seals != logkey.PostQuantum(master.Backup) {
+		w.t.Errorf("the restored node's seed: %+v", seed)
+	}
+	key, err := datadir.LogKey(t, seed)
 	w.must(err)
 	log, err := datadir.OpenLog(cfg.DataDir, key)
 	w.must(err)

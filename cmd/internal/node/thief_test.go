@@ -48,9 +48,9 @@ func (w *world) robbed(nodes ...*process) *thief {
 	th.master, err = hsm.DeriveMaster(secret, w.clusterID(), m.Generation)
 	w.must(err)
 	for _, p := range nodes {
-		key, err := logkey.Of(p.token.Exchange())
+		key, err := logkey.Of(p.token, p.membership.Seed.Original)
 		w.must(err)
-		th.tokens, th.logKeys = append(th.tokens, p.token), append(th.logKeys, key.Bytes[:])
+		th.tokens, th.logKeys = append(th.tokens, p.token), append(th.logKeys, slices.Collect(slices.Chunk(key.Marshal(), 32))...)
 	}
 	return th
 }

@@ -189,7 +189,9 @@ func (w *world) found(id fsm.NodeID) *process {
 	}
 	w.admin = policy.Principal{ID: fsm.ActorOf(f.Membership.ClusterID, fsm.RoleAdministrator, "root"), Credential: members.CredentialOf(cert)}
 	w.adminTLS = tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
-	w.must(saveFounding(w.config(id).DataDir, token, f.Entry))
+	f.Membership.Seed, err = datadir.NewSeed(w.config(id).DataDir, token, cmp.Or(w.level, fsm.FeatureLevel))
+	w.must(err)
+	w.must(saveFounding(w.config(id).DataDir, token, f.Membership.Seed, f.Entry))
 	w.must(savePassing(w.config(id).DataDir, f.Authority))
 	w.must(datadir.SaveMembership(w.config(id).DataDir, f.Membership))
 	w.must(token.Close())

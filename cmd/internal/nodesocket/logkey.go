@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
@@ -29,7 +30,7 @@ func AskLogKey(ctx context.Context, cfg config.Config) (_ *logkey.Secret, err er
 		if err != nil {
 			return nil, err
 		}
-		secret, err := logkey.Of(t.Exchange())
+		secret, err := logSecret(cfg.DataDir, t)
 		return secret, errors.Join(err, t.Close())
 	}
 	if err != nil {
@@ -50,8 +51,16 @@ func AskLogKey(ctx context.Context, cfg config.Config) (_ *logkey.Secret, err er
 	return logkey.From(key.Value)
 }
 
+func logSecret(dir string, t hsm.Token) (*logkey.Secret, error) {
+	seed, err := datadir.RecordedSeed(dir, t)
+	if err != nil {
+		return nil, err
+	}
+	return datadir.LogSecret(t, seed)
+}
+
 // ServeLogKey gives the log key to whoever knows the PIN of t.
-func (h *Server) ServeLogKey(t hsm.Token, log *slog.Logger) {
+func (h *Server) ServeLogKey(dir string, t hsm.Token, log *slog.Logger) {
 	give := func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		var pin wrapperspb.BytesValue
 		if err := decode(&pin); err != nil {
@@ -64,13 +73,14 @@ func (h *Server) ServeLogKey(t hsm.Token, log *slog.Logger) {
 		}
 		var secret *logkey.Secret
 		if err == nil {
-			secret, err = logkey.Of(t.Exchange())
+			secret, err = logSecret(dir, t)
 		}
 		if err != nil {
 			return nil, kind.New(kind.Unavailable, err.Error(), nil)
 		}
+		defer secret.Wipe()
 		log.Warn("the key of this node's logs was given to somebody on this machine who knows the PIN")
-		return wrapperspb.Bytes(secret.Bytes[:]), nil
+		return wrapperspb.Bytes(secret.Marshal()), nil
 	}
 	h.rpc.RegisterService(&grpc.ServiceDesc{
 		ServiceName: logKeyService, HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{MethodName: logKeyMethod, Handler: give}},

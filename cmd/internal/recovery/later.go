@@ -120,14 +120,20 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 		return later{}, fmt.Errorf("not a node's data directory: %w", err)
 	}
 	m, _ := datadir.LoadMembership(dir) // an error leaves m empty, and the log may be good all the same
+	var incomplete error
 	for _, key := range logKeys {
-		if l, err := readOldDisk(log, saved, key); !errors.Is(err, journal.ErrKey) {
+		if l, err := readOldDisk(log, saved, key); errors.Is(err, datakey.ErrIncomplete) {
+			incomplete = err
+		} else if !errors.Is(err, journal.ErrKey) {
 			return l, err
 		}
 	}
 	deposits, err := logkey.ReadDeposits(log)
-	if err == nil && !deposits.Has(saved.Master.Backup) {
-		err = logkey.ErrNotDeposited
+	if err == nil {
+		err = deposits.Check(saved.Master.Backup)
+	}
+	if err != nil && incomplete != nil {
+		return later{}, incomplete
 	}
 	if err != nil {
 		return later{}, fmt.Errorf("its log is encrypted, and custodians cannot open it: %w. If you have the node's log key, give it with --log-key", err)
@@ -172,7 +178,7 @@ func readOldDisk(dir string, saved backup.Manifest, key *datakey.Key) (later, er
 	same := floor.Leaf <= saved.Log.Size && (floor.Leaf < saved.Log.Size || tree.Root() == saved.Log.Root) // or the tree is compared below
 	var damage error
 	for data, err := range journal.Remains(dir, key) {
-		if errors.Is(err, journal.ErrKey) {
+		if errors.Is(err, journal.ErrKey) || errors.Is(err, datakey.ErrIncomplete) {
 			return later{}, err
 		}
 		if err != nil {

@@ -71,7 +71,9 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 	if r.increment == nil {
 		tell.of(NoIncrement{autobackup.Increment(path), r.saved.Time})
 	}
-	r.token, err = newToken(cfg, tell)
+	if r.token, err = newToken(cfg, tell); err == nil {
+		_, err = datadir.NewSeed(cfg.DataDir, r.token, r.saved.Level) // before the request needs it, so that it is marked as original
+	}
 	return r, err
 }
 

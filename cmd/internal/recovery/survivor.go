@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -37,6 +38,7 @@ type Survivor struct {
 	Moved   map[cluster.NodeID]string // where members are found that have moved
 
 	rest    datadir.Keys // set by Open and begun
+	seed    members.Seed // the same
 	journal *journal.Journal
 	remains *cluster.Remains
 	machine *fsm.Machine
@@ -52,6 +54,9 @@ func (s *Survivor) Open() (err error) {
 			err = errors.Join(err, s.Close())
 		}
 	}()
+	if s.seed, err = datadir.RecordedSeed(s.Dir, s.Token); err != nil {
+		return err
+	}
 	if err := s.unlock(); err != nil {
 		return err
 	}
@@ -75,13 +80,18 @@ func (s *Survivor) Open() (err error) {
 
 // unlock asks the token for the keys of the data directory.
 func (s *Survivor) unlock() (err error) {
-	s.rest, err = datadir.OpenKeys(s.Token)
+	s.rest, err = datadir.OpenKeys(s.Token, s.seed)
 	s.Storage.Sealer = s.rest.Ring
 	return err
 }
 
 // begun opens an empty node with a state from elsewhere.
 func (s *Survivor) begun(state *fsm.State) (err error) {
+	if s.seed, err = datadir.NewSeed(s.Dir, s.Token, state.FeatureLevel()); err != nil {
+		return err
+	}
+	master, _ := state.Master()
+	s.seed.Seals = logkey.PostQuantum(master.Backup) // the node deposits both secrets at its first start
 	if err := s.unlock(); err != nil {
 		return err
 	}
@@ -280,6 +290,7 @@ func (s *Survivor) install() error {
 		return err
 	}
 	if s.membership.Node != "" {
+		s.membership.Seed = s.seed
 		if err := datadir.SaveMembership(s.Dir, s.membership); err != nil {
 			return err
 		}

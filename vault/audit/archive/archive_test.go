@@ -271,6 +271,31 @@ func TestALostLogKeyIsFoundAndWrittenAgain(t *testing.T) {
 	n.whole()
 }
 
+func TestAKeyWithoutTheSecondSecretFindsNoForgery(t *testing.T) {
+	n := newNode(t)
+	n.work()
+	n.cfg.Key.Extend([datakey.Size]byte{2}, true)
+	n.work()
+	n.round("")
+	n.whole()
+
+	old, dir := datakey.New([datakey.Size]byte{1}), n.archived("")[0]
+	events, err := archive.OpenEvents(dir, old)
+	must(t, err)
+	read := 0
+	listing := events.Each(0, func(uint64, []byte) bool { read++; return true })
+	_, verifying := events.Verify("", n.trust)
+	_, uses := usage.Walk(filepath.Join(dir, "usage"), old, nil)
+	for _, err := range []error{listing, verifying, uses} {
+		if !errors.Is(err, datakey.ErrIncomplete) || errors.As(err, new(*proof.Finding)) || errors.As(err, new(*usage.Damage)) {
+			t.Errorf("got %v", err)
+		}
+	}
+	if read != 3 {
+		t.Errorf("%d events were read, want the 3 earlier ones", read)
+	}
+}
+
 func TestAnAbsentArchive(t *testing.T) {
 	n := newNode(t)
 	n.work()

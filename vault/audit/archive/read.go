@@ -156,6 +156,9 @@ func (e *Events) Each(leaf uint64, visit func(leaf uint64, data []byte) bool) er
 			return err
 		}
 		for _, r := range page {
+			if r.KeyIncomplete {
+				return fmt.Errorf("event %d: %w", r.Leaf, datakey.ErrIncomplete)
+			}
 			if !r.Verifies() {
 				return &proof.Finding{Leaf: &r.Leaf, Reason: "this log key does not open it: the key is another node's, or the record was changed"}
 			}
@@ -220,6 +223,9 @@ func (e *Events) head() (h Head, err error) {
 		return h, err
 	}
 	text, err := e.key.Open(nil, sealed, headPlace(h.Size))
+	if errors.Is(err, datakey.ErrIncomplete) {
+		return h, fmt.Errorf("%s: %w", path, err)
+	}
 	if err != nil {
 		return h, &proof.Finding{Reason: "this log key does not open " + path + ": the key is another node's, or the file was forged"}
 	}

@@ -82,6 +82,9 @@ func FloorIn(dir string, key *datakey.Key) (f Floor, err error) {
 	n, _ := file.ReadAt(f.File, 0) // a file of another length does not open
 	f.File = f.File[:n]
 	hashes, err := key.Open(nil, f.File, floorPlace(f.Leaf))
+	if errors.Is(err, datakey.ErrIncomplete) {
+		return Floor{}, fmt.Errorf("%s: %w", path, err)
+	}
 	if err != nil || len(hashes) != bits.OnesCount64(f.Leaf)*tlog.HashSize {
 		return Floor{}, fmt.Errorf("%s: %w", path, ErrKey)
 	}

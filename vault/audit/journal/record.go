@@ -3,6 +3,7 @@ package journal
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"iter"
@@ -36,6 +37,9 @@ type Record struct {
 	Leaf uint64
 	Data []byte
 	Hash tlog.Hash
+
+	// KeyIncomplete says that Data is missing because of datakey.ErrIncomplete, and not because of damage.
+	KeyIncomplete bool
 }
 
 // Verifies reports whether the bytes are those that were stored.
@@ -65,12 +69,14 @@ func intact(r segment.Record) bool {
 
 // open is total.
 func (j *Journal) open(r segment.Record) Record {
-	if intact(r) {
-		if data, err := j.key.Open([]byte{}, r.Data[stampSize:], place(r.Number, r.Data[:stampSize])); err == nil {
-			return Record{Leaf: r.Number, Data: data, Hash: tlog.RecordHash(data)}
-		}
+	if !intact(r) {
+		return Record{Leaf: r.Number}
 	}
-	return Record{Leaf: r.Number}
+	data, err := j.key.Open([]byte{}, r.Data[stampSize:], place(r.Number, r.Data[:stampSize]))
+	if err != nil {
+		return Record{Leaf: r.Number, KeyIncomplete: errors.Is(err, datakey.ErrIncomplete)}
+	}
+	return Record{Leaf: r.Number, Data: data, Hash: tlog.RecordHash(data)}
 }
 
 // readRecords is segment.File's Read, in this package's words.
@@ -126,7 +132,9 @@ func Remains(dir string, key *datakey.Key) iter.Seq2[[]byte, error] {
 		}
 		for r, err := range stored(dir, floor) {
 			opened := j.open(r)
-			if err == nil && opened.Data == nil {
+			if opened.KeyIncomplete {
+				err = fmt.Errorf("leaf %d: %w", r.Number, datakey.ErrIncomplete)
+			} else if err == nil && opened.Data == nil {
 				err = fmt.Errorf("leaf %d is intact, and %w", r.Number, ErrKey)
 			}
 			if !yield(opened.Data, err) || err != nil {

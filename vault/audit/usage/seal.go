@@ -65,7 +65,11 @@ func openEntry(key *datakey.Key, number uint64, data []byte) (Entry, error) {
 	}
 	if key != nil {
 		var err error
-		if entry, err = key.Open(entry, data[clear:], place(make([]byte, 0, len(magic)+8+clear), number, entry)); err != nil {
+		entry, err = key.Open(entry, data[clear:], place(make([]byte, 0, len(magic)+8+clear), number, entry))
+		if errors.Is(err, datakey.ErrIncomplete) {
+			return Entry{}, err
+		}
+		if err != nil {
 			return Entry{}, errKey
 		}
 	}

@@ -182,7 +182,9 @@ func (w *walker) record(r segment.Record, first bool) error {
 		return w.damage(r.Number, "it was changed, or one before it was")
 	}
 	if w.key != nil {
-		if e, err = openEntry(w.key, r.Number, r.Data); err != nil {
+		if e, err = openEntry(w.key, r.Number, r.Data); errors.Is(err, datakey.ErrIncomplete) {
+			return fmt.Errorf("usage log: record %d, in %s: %w", r.Number, w.path, err)
+		} else if err != nil {
 			return w.damage(r.Number, err.Error())
 		}
 	}

@@ -207,7 +207,7 @@ func (k *Keeper) admit(ctx context.Context, q joinRequest) (Membership, error) {
 	if !found {
 		return Membership{}, fmt.Errorf("node %s was admitted and is not in the state: this is a defect", n.ID)
 	}
-	m := Membership{ClusterID: s.ClusterID(), Node: n.ID, GossipKey: admitted.GossipKey, Index: s.Applied()}
+	m := Membership{ClusterID: s.ClusterID(), Node: n.ID, GossipKey: admitted.GossipKey, Index: s.Applied(), Level: s.FeatureLevel()}
 	for _, peer := range s.Nodes() {
 		m.Members = append(m.Members, Introduction{ID: peer.ID, Addr: peer.ClusterAddr, Key: peer.IdentityKey})
 	}

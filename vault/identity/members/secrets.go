@@ -25,6 +25,22 @@ type Membership struct {
 	// Genesis is the hash of the first roster, and Epoch the latest that this node took part in: what a proof of a later one is compared with (epoch.Succession). Empty before the genesis.
 	Genesis []byte `json:"genesis_roster,omitempty"`
 	Epoch   uint32 `json:"epoch,omitempty"`
+
+	// Level is the cluster's feature level at Index. Releases before level 3 do not send it.
+	Level uint32 `json:"level,omitempty"`
+	// Seed is set by the node itself.
+	Seed Seed `json:"seed,omitzero"`
+}
+
+// Seed says how a data directory depends on the seed of its token (hsm.Token.MakeSeed). The zero value means that it does not.
+type Seed struct {
+	// Check identifies the seed, and reveals nothing about it.
+	Check []byte `json:"check,omitempty"`
+	// Original says that the first secret of the log key comes from the seed. It never changes. The token's own flag is not enough,
+	// because a device can serve a new data directory while an older one is kept.
+	Original bool `json:"original,omitempty"`
+	// Seals says that the second secret of the log key seals all new records.
+	Seals bool `json:"seals,omitempty"`
 }
 
 // Introduction is one member as a joining node is told of it.

@@ -15,8 +15,8 @@ func LogKeyCommand() *cobra.Command {
 		Use:   "log-key --config node.yaml --out FILE",
 		Short: "Export a node's log key, so that its logs can be read elsewhere",
 		Long: `A node's usage log and lifecycle log are encrypted. Export their key for anyone who needs to read the archived logs
-(conclave usage list --data-dir DIR --log-key FILE). The log key stays the same for the lifetime of the node's HSM token, and cannot
-decrypt any key in the vault. Do not store the file on the node's disk.
+(conclave usage list --data-dir DIR --log-key FILE). The log key cannot decrypt any key in the vault. Do not store the file on the
+node's disk. Export the key again after a rotation has made the master key post-quantum.
 
 Run this command on the node's machine, as the user who runs the node. It needs the HSM token's PIN. The node may be running.`,
 		Args: cobra.NoArgs,
