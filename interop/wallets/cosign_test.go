@@ -193,6 +193,13 @@ func (s *consortium) survivesOneCluster(t *testing.T) {
 	second.write("half.psbt", first.line(steal))
 	verify(t, fromHex(second.line(signShared+"half.psbt --field hex")), s.previous)
 
+	// A new cluster takes the place of the first one.
+	heir := start(t, "--nodes", "1")
+	heir.write("xprv.txt", key.XPrv)
+	heir.create("import "+shared+" --chain bitcoin --script multisig --key-file xprv.txt", string(first.read("shared.yaml")))
+	heir.write("half.psbt", second.line(signShared+"pay.psbt"))
+	verify(t, fromHex(heir.line(signShared+"half.psbt --field hex")), s.previous)
+
 	// Without the first cluster, the second one and the offline key rescue everything.
 	s.draft("!")
 	second.Run(t, "conclave key revoke "+shared+" --reason key-compromise --yes")

@@ -71,6 +71,16 @@ func TestMistakesInARulesFile(t *testing.T) {
 	}
 }
 
+func TestAPrivateKeyInADescriptorIsNotSent(t *testing.T) {
+	digits := strings.Repeat("9", 100)
+	for key, private := range map[string]bool{"xprv" + digits: true, "[0a1b2c3d/48h]Zprv" + digits: true, "xpub6Aprv" + digits: false} {
+		_, err := parseRules([]byte("period: 1h\ndescriptor: wsh(sortedmulti(2," + key + "/0/*))"))
+		if (err != nil) != private || private && strings.Contains(err.Error(), digits) {
+			t.Errorf("%.30s: %v", key, err)
+		}
+	}
+}
+
 func FuzzPrintedRulesAreReadAgain(f *testing.F) {
 	f.Add([]byte(everyField))
 	f.Add([]byte(`{"period": "1h", "chains": [{"fees": {"per_transaction": 1, "per_period": "2"},
