@@ -84,6 +84,10 @@ ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 part withdrawals "the example service pays each withdrawal once on geth's chain, wherever it is interrupted" tier=changed slice=12 \
   package=interop/wallets/withdrawals files='interop/wallets/go\.' covers='(fsm|transport|vault)/.*wallet fsm/spends'
 
+part solana "solana-go builds and verifies what Solana wallets sign, and reads their recovered keys" tier=changed slice=12 \
+  package=interop/wallets/solana pages="wallet-clients wallet-recovery" files='interop/wallets/go\.' \
+  covers='vault/wallet/(solana|chain|hd)/ cmd/internal/(commands/wallet/|recovery/wallets)'
+
 # The tests of packages, in their other forms.
 
 # with_long_forms prints the packages whose tests do more without -short. Property tests do, because rapid makes five times the checks.
@@ -287,7 +291,7 @@ part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 part fuzz-core "each fuzz target of cluster, fsm and hsm" slice=9 fuzz='cluster fsm hsm'
 part fuzz-vault "each fuzz target of vault" slice=10 fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" slice=11 fuzz='transport cmd'
-part fuzz-wallets "our Ethereum parsers are fuzzed against those of geth" slice=12 fuzz=interop/wallets
+part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" slice=12 fuzz=interop/wallets
 
 # The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet/solana"
 	"github.com/conclave-vault/conclave/vault/wallet/tron"
 )
 
@@ -15,6 +16,7 @@ var chains = []chain.Chain{
 	ethereum.Chain{},
 	bitcoin.Chain{},
 	tron.Chain{},
+	solana.Chain{},
 }
 
 // Families lists the names of the chains.

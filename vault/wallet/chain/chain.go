@@ -58,6 +58,12 @@ type ExtendedImporter interface {
 	FromExtended(text []byte, p Plan, accountPath string) (pkcs8 []byte, extended string, err error)
 }
 
+// KeyImporter is a Chain whose tools write a private key in other forms than 64 hexadecimal digits.
+type KeyImporter interface {
+	// FromKeyFile is Keys.PKCS8 for a key in those digits, or in any form that Account.Recover writes.
+	FromKeyFile(text []byte) ([]byte, error)
+}
+
 // MethodParser is a Chain whose rules have calls.
 type MethodParser interface {
 	// ParseMethod returns a contract's method in the one spelling that Decode uses.
@@ -113,6 +119,7 @@ type Secrets struct {
 	XPrv        string // of the account
 	Descriptors []string
 	Electrum    string
+	KeyFile     string // the content of the file that the chain's command line reads
 }
 
 // AddressKey is the private key of one address.

@@ -93,6 +93,9 @@ func importCommand(e *cli.Env) *cobra.Command {
 	c.Long = `Import a wallet. A phrase or an extended private key (xprv) gives an HD wallet, and a private key a wallet with one address.
 The xprv is a master key, or an account's key such as conclave wallet recover writes. For Bitcoin, it can be in an output descriptor.
 
+A Solana wallet always has one address. Its key can also be a file of solana-keygen, or the base58 that wallet apps export. A phrase
+gives the key at m/44h/501h/0h/0h. For a phrase that solana-keygen new has printed, add --account-path m.
+
 The command wraps the key to a one-time key of a node's HSM, so only the wrapped form leaves this machine. The rules do not bind
 anyone who still has the phrase or the key.`
 	f := c.Flags()
@@ -132,7 +135,7 @@ func (f secretFiles) read(e *cli.Env, req *vaultpb.CreateWalletRequest) (key []b
 	case f.path != "":
 		err = cli.BadArgument("--account-path is for a phrase or an xprv, and the file has neither", "")
 	default:
-		key, err = keyFromHex(keys, secret)
+		key, err = singleKey(keys, secret)
 	}
 	return key, plan, err
 }
@@ -164,7 +167,10 @@ func readSecret(e *cli.Env, path string) ([]byte, error) {
 	return textfile.Secret(file), err
 }
 
-func keyFromHex(keys chain.Keys, text []byte) ([]byte, error) {
+func singleKey(keys chain.Keys, text []byte) ([]byte, error) {
+	if importer, imports := keys.(chain.KeyImporter); imports {
+		return importer.FromKeyFile(text)
+	}
 	scalar := make([]byte, 32)
 	defer clear(scalar)
 	digits := bytes.TrimPrefix(bytes.TrimSpace(text), []byte("0x"))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"unicode/utf8"
@@ -68,6 +69,8 @@ func (s *signFlags) request(e *cli.Env, name string) (*vaultpb.SignTransactionRe
 		req.Psbt = file
 	case s.psbt != "":
 		req.Psbt = text
+	case s.transaction != "" && !utf8.Valid(text) && bytes.Contains(text, []byte{0}): // as a library has serialised it
+		req.Transaction = hex.EncodeToString(file)
 	case !utf8.Valid(text):
 		return nil, cli.BadArgument(s.input()+" is not JSON", "")
 	case s.transaction != "":
@@ -117,7 +120,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 base64. For Bitcoin, --field hex prints the finished transaction, once it has enough signers. Nothing is broadcast.
 
 An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction is the JSON that TronWeb or a node has built, or its
-raw_data_hex, and is printed in hex. A Solana transaction is read and printed in base64.
+raw_data_hex, and is printed in hex. A Solana transaction or its message is in binary, base64, base58 or hex, and is printed in base64.
 
 It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. You can always run it
 again: the same transaction counts once. On Tron and Solana, one that you have built again is another payment.`

@@ -1,0 +1,53 @@
+package solana
+
+import (
+	"errors"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/wallet/chain"
+)
+
+// Chain implements chain.Chain.
+type Chain struct{}
+
+var _ chain.KeyImporter = Chain{}
+
+// Family implements chain.Chain.
+func (Chain) Family() fsm.Family { return fsm.Solana }
+
+// Plan implements chain.Chain. A key from a phrase has one address like any other.
+func (Chain) Plan(o chain.Options) (chain.Plan, error) {
+	if o.Network+o.Script != "" {
+		return chain.Plan{}, errors.New("network and script are for Bitcoin; a Solana transaction does not name its network")
+	}
+	return chain.Plan{Algorithm: hsm.Ed25519, AccountPath: accountPath}, nil
+}
+
+// Open implements chain.Chain.
+func (Chain) Open(a fsm.Account, publicKey []byte, _ uint32) (chain.Account, error) {
+	if a.HD() {
+		return nil, errOneAddress
+	}
+	key, err := hsm.ParsePublicKey(hsm.Ed25519, publicKey)
+	if err != nil {
+		return nil, err
+	}
+	return account{address(key)}, nil
+}
+
+// ParseAddress implements chain.Chain.
+func (Chain) ParseAddress(_, text string) (string, error) {
+	a, err := parseAddress(text)
+	return a.String(), err
+}
+
+type account struct{ address address }
+
+// Address implements chain.Account.
+func (a account) Address(path string) (chain.Address, error) {
+	if path != "" {
+		return chain.Address{}, errOneAddress
+	}
+	return chain.Address{Address: a.address.String()}, nil
+}
