@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/tang/tangkey"
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
+	"github.com/conclave-vault/conclave/vault/wallet/solana"
 	"github.com/conclave-vault/conclave/vault/wallet/tron"
 )
 
@@ -210,6 +211,7 @@ func limitPage(p *page) {
 		"data of a contract call, or a plain message", size(fsm.MaxCalldata),
 		"Ethereum transaction or typed message in JSON", size(ethereum.MaxJSON),
 		"Tron transaction in JSON", size(tron.MaxInput), "memo", size(fsm.MaxMemo),
+		"signed Solana transaction", size(solana.MaxPacket), "signed Solana transaction of version 1", size(solana.MaxTransaction),
 		"PSBT", size(bitcoin.MaxPSBT), "inputs of a PSBT", count(bitcoin.MaxInputs), "outputs of a PSBT", count(bitcoin.MaxOutputs))
 	section("Cluster",
 		"nodes", count(fsm.MaxNodes), "custodians", count(fsm.MaxCustodians), "unused join tokens", count(fsm.MaxJoinTokens),

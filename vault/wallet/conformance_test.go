@@ -70,9 +70,9 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-func TestEveryChainHasAFamily(t *testing.T) {
-	rows := fsm.Families(math.MaxUint32)
-	if slices.ContainsFunc(wallet.Families(), func(name string) bool { return !slices.Contains(rows, fsm.Family(name)) }) {
+func TestEveryFamilyHasAChain(t *testing.T) {
+	same := func(f fsm.Family, name string) bool { return string(f) == name }
+	if rows := fsm.Families(math.MaxUint32); !slices.EqualFunc(rows, wallet.Families(), same) {
 		t.Errorf("fsm has the families %v, and vault/wallet the chains %v", rows, wallet.Families())
 	}
 }

@@ -13,13 +13,15 @@ import (
 // group is the number of characters that the eye compares at once.
 const group = 4
 
-// address matches the forms of EIP-55, BIP-173 and Base58Check. An address of another form is still shown in full, only without groups.
-var address = regexp.MustCompile(`\b(?:0x[0-9a-fA-F]{40}|(?:bc|tb|bcrt)1[a-z0-9]{11,87}|[123mnT][1-9A-HJ-NP-Za-km-z]{25,34})\b`)
+// address matches the forms of EIP-55, BIP-173, Base58Check and 32 bytes in base58. An address of another form is still shown in full,
+// only without groups.
+var address = regexp.MustCompile(`\b(?:0x[0-9a-fA-F]{40}|(?:bc|tb|bcrt)1[a-z0-9]{11,87}|[123mnT][1-9A-HJ-NP-Za-km-z]{25,34}|` +
+	`[1-9A-HJ-NP-Za-km-z]{42,44})\b`)
 
 var unchecked = regexp.MustCompile(`\b0x[0-9a-f]{40}\b`)
 
 // Checksummed writes the hexadecimal addresses of a text in the mixed case of EIP-55. The signed bytes have them in lower case, and
-// invoices and block explorers do not. The other forms of an address always include their checksum.
+// invoices and block explorers do not. The other forms of an address have only one spelling.
 func Checksummed(text string) string {
 	return unchecked.ReplaceAllStringFunc(text, func(lower string) string {
 		digits, hash := []byte(lower[len("0x"):]), sha3.NewLegacyKeccak256()

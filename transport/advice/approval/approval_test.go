@@ -254,6 +254,12 @@ func TestTheExamplesOfEIP55(t *testing.T) {
 	}
 }
 
+func TestASolanaAddressHasGroups(t *testing.T) {
+	if all := approval.Pieces("1 SOL to HAgk14JpMQLgt6rVgv7cBQFJWFto5Dqxi472uT3DKpqk"); len(all) != 3 || len(all[1].Groups) != 11 {
+		t.Errorf("%q", all)
+	}
+}
+
 func FuzzPiecesKeepTheText(f *testing.F) {
 	f.Add("7 ETH to 0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf, or bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
 	f.Fuzz(func(t *testing.T, text string) {
