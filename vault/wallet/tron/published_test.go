@@ -75,6 +75,9 @@ func TestAMinedTransferIsDecodedAndAssembledAsOnTheChain(t *testing.T) {
 	if d.Command.Size != 345 || d.Command.Fee != "30345000" {
 		t.Errorf("%d bytes, and a fee of %s", d.Command.Size, d.Command.Fee)
 	}
+	if len(d.Inputs) != 1 || hex.EncodeToString(d.Inputs[0].Plain.Digest) != minedID {
+		t.Errorf("the token would sign %+v", d.Inputs)
+	}
 	signed := must(d.Assemble([][]byte{signature}))
 	want := "0ad301" + minedRaw + "1241" + minedSignature
 	if signed.ID != minedID || signed.Text != want || hex.EncodeToString(signed.Transaction) != signed.Text {
