@@ -150,7 +150,7 @@ func (c RecordConsent) apply(x *execution) error {
 	default:
 		next = PhaseDeal
 		for _, who := range open.Roster.Custodians { // places for their acknowledgements
-			open.Commitments = append(slices.Clip(open.Commitments), EntropyCommitment{Custodian: who.Name})
+			open.Commitments = append(slices.Clip(open.Commitments), EntropyCommitment{Custodian: who.Name, Recipient: x.state.knownRecipient(who)})
 		}
 	}
 	open.note(x, string(c.Custodian), x.deed.Action, "custodian="+string(c.Custodian), next)

@@ -129,16 +129,18 @@ type EntropyCommitment struct {
 	Revealed        bool          `cbor:"4,keyasint,omitempty"` // the dealing node holds the value and it matches
 	Acknowledged    bool          `cbor:"5,keyasint,omitempty"` // the custodian verified and stored its share
 	Acknowledgement []byte        `cbor:"6,keyasint,omitempty"` // its signature for that
+	// Recipient is the custodian's post-quantum age recipient; empty if their program has none, or has not sent it yet.
+	Recipient string `cbor:"7,keyasint,omitempty" level:"3"`
 }
 
 // Deal is what the dealing node published. The commitments hide the secret only computationally.
 type Deal struct {
 	Generation  uint32        `cbor:"1,keyasint,omitempty"`
-	Commitments [][]byte      `cbor:"2,keyasint,omitempty"` // Feldman: threshold compressed P-384 points
+	Commitments [][]byte      `cbor:"2,keyasint,omitempty"` // Feldman's threshold points, or see validHashCommitments
 	Shares      []SealedShare `cbor:"3,keyasint,omitempty"`
 	Check       [][]byte      `cbor:"4,keyasint,omitempty"` // check values of the derived keys: wrap, wrap-export, bind
 	Transcript  [32]byte      `cbor:"5,keyasint,omitzero"`  // hash that every custodian recomputes
-	Backup      []byte        `cbor:"6,keyasint,omitempty"` // public half of the backup key, an uncompressed P-384 point
+	Backup      []byte        `cbor:"6,keyasint,omitempty"` // public backup key: MLKEM1024-P384, or an uncompressed P-384 point
 	Former      []byte        `cbor:"7,keyasint,omitempty"` // of a new master, until it is in force: see Rotation
 	Rewrapper   []byte        `cbor:"8,keyasint,omitempty"` // of a new master: see Rotation
 }
@@ -175,6 +177,10 @@ type Master struct {
 	Drills      []Drill    `cbor:"9,keyasint,omitempty"`  // since the shares were dealt
 	Undone      []Undone   `cbor:"10,keyasint,omitempty"` // since it was made; at most MaxCeremonies
 	Copied      NodeID     `cbor:"11,keyasint,omitempty"` // a node whose copy has got this master while the node itself ran
+
+	// Of a post-quantum master: when the cluster's first one came into force, and the custodians' recipients in the roster's order.
+	PostQuantumSince Time     `cbor:"12,keyasint,omitempty" level:"3"`
+	Recipients       []string `cbor:"13,keyasint,omitempty" level:"3"`
 }
 
 // Undone is a change that was aborted after its shares had been dealt. Those shares open the master all the same.

@@ -110,6 +110,8 @@ type Node struct {
 	Restart    *Restart `cbor:"33,keyasint,omitempty"` // nil: it never got a restart key back
 
 	Anchor Anchor `cbor:"60,keyasint,omitzero"` // of its usage log
+
+	Hybrid HybridKey `cbor:"70,keyasint,omitzero" level:"3"` // zero until the node has published it
 }
 
 // Device is what a node's HSM says of itself.

@@ -97,12 +97,19 @@ type CommitEntropy struct {
 	Commitment      []byte        `cbor:"3,keyasint,omitempty"`
 	Signature       []byte        `cbor:"4,keyasint,omitempty"` // over CommitmentMessage(ceremony, nonce, custodian, commitment)
 	RosterSignature []byte        `cbor:"5,keyasint,omitempty"` // over RosterMessage(roster hash); of a genesis only
+
+	// Recipient is the custodian's post-quantum age recipient, and RecipientSignature is over RecipientMessage.
+	Recipient          string `cbor:"6,keyasint,omitempty" level:"3"`
+	RecipientSignature []byte `cbor:"7,keyasint,omitempty" level:"3"`
 }
 
 func (c CommitEntropy) purpose(s *State) Purpose { return s.Ceremonies().dealing(c.Ceremony) }
 
 // apply takes a custodian's commitment and its signature over the roster. The phase ends with the last one.
 func (c CommitEntropy) apply(x *execution) error {
+	if c.introduces(x.state) {
+		return c.introduce(x)
+	}
 	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseCommit)
 	if err != nil {
 		return err
@@ -115,6 +122,9 @@ func (c CommitEntropy) apply(x *execution) error {
 		return err
 	}
 	if err := checkSignature(open.Roster, c.Custodian, RosterMessage(RosterHash(open.Roster)), c.RosterSignature); err != nil && open.Purpose == PurposeGenesis {
+		return err
+	}
+	if err := c.checkRecipient(x.state, open); err != nil {
 		return err
 	}
 	if i := open.commitmentOf(c.Custodian); i >= 0 {
@@ -135,7 +145,7 @@ func (c CommitEntropy) sameAs(x *execution, open Ceremony, have EntropyCommitmen
 
 func (open Ceremony) addCommitment(x *execution, c CommitEntropy) {
 	open.Commitments = append(slices.Clip(open.Commitments), EntropyCommitment{
-		Custodian: c.Custodian, Commitment: c.Commitment, Signature: c.Signature,
+		Custodian: c.Custodian, Commitment: c.Commitment, Signature: c.Signature, Recipient: c.Recipient,
 	})
 	if open.Purpose == PurposeGenesis { // any later roster is signed by the custodians before it
 		open.Roster.Signatures = append(slices.Clip(open.Roster.Signatures), RosterSignature{Custodian: c.Custodian, Signature: c.RosterSignature})
@@ -218,6 +228,9 @@ func (c PublishDeal) by(s *State, from NodeID) bool { return s.deals(from, c.Cer
 func (c PublishDeal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 func (c PublishDeal) apply(x *execution) error {
+	if open, _ := x.state.Ceremonies().Get(c.Ceremony); len(open.Undealt()) > 0 {
+		return c.complete(x, open)
+	}
 	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseDeal)
 	if err != nil {
 		return err
@@ -225,7 +238,12 @@ func (c PublishDeal) apply(x *execution) error {
 	if err := checkDealer(open, c.Boot); err != nil {
 		return err
 	}
-	if err := validDeal(c.Deal, open.Roster, max(open.Roster.Generation, 1)); err != nil {
+	inForce, _ := x.state.Master()
+	postQuantum := open.DealsPostQuantum(inForce)
+	if err := validDeal(c.Deal, open.Roster, max(open.Roster.Generation, 1), postQuantum); err != nil {
+		return err
+	}
+	if err := validShares(c.Deal.Shares, open.Roster, postQuantum && !open.Hybrid()); err != nil {
 		return err
 	}
 	if err := c.Deal.continues(x.state.master, open.Purpose); err != nil {
@@ -237,18 +255,22 @@ func (c PublishDeal) apply(x *execution) error {
 }
 
 // validDeal checks the form; whether the shares fit the commitments is for the custodians' programs to find, and to say.
-func validDeal(d Deal, r Roster, generation uint32) error {
+func validDeal(d Deal, r Roster, generation uint32, postQuantum bool) error {
 	switch {
 	case d.Generation != generation:
 		return invalid("the deal is for generation %d, not %d", d.Generation, generation)
-	case len(d.Commitments) != int(r.Threshold):
+	case len(d.Commitments) != int(r.Threshold) && !postQuantum:
 		return invalid("a deal for a threshold of %d needs that many commitments, not %d", r.Threshold, len(d.Commitments))
 	case len(d.Check) != 3:
 		return invalid("a deal needs the check values of three keys, not %d", len(d.Check))
 	case d.Transcript == [32]byte{}:
 		return invalid("the deal has no transcript")
 	}
-	if err := validSize("the backup key", d.Backup, backupKeySize, backupKeySize); err != nil {
+	size, form := backupKeySize, error(nil)
+	if postQuantum {
+		size, form = HybridBackupKeySize, validHashCommitments(d.Commitments, r)
+	}
+	if err := cmp.Or(validSize("the backup key", d.Backup, size, size), form); err != nil {
 		return err
 	}
 	for _, p := range d.Commitments {
@@ -261,10 +283,11 @@ func validDeal(d Deal, r Roster, generation uint32) error {
 			return err
 		}
 	}
-	return validShares(d.Shares, r)
+	return nil
 }
 
-func validShares(shares []SealedShare, r Roster) error {
+// validShares demands one for each custodian, unless the deal may be partial.
+func validShares(shares []SealedShare, r Roster, partial bool) error {
 	seen := make(map[CustodianName]bool, len(shares))
 	for _, s := range shares {
 		if indexOfCustodian(r.Custodians, s.Custodian) < 0 || seen[s.Custodian] {
@@ -275,7 +298,7 @@ func validShares(shares []SealedShare, r Roster) error {
 		}
 		seen[s.Custodian] = true
 	}
-	if len(seen) != len(r.Custodians) {
+	if len(seen) != len(r.Custodians) && !partial {
 		return invalid("%d shares for %d custodians", len(seen), len(r.Custodians))
 	}
 	return nil
@@ -305,6 +328,9 @@ func (c AcknowledgeShare) apply(x *execution) error {
 	if open.Commitments[i].Acknowledged {
 		x.result.Ceremony = open.ID
 		return nil
+	}
+	if slices.ContainsFunc(open.Undealt(), func(e EntropyCommitment) bool { return e.Custodian == c.Custodian }) {
+		return refuse(CodeCeremony, "custodian %s has no share yet", c.Custodian)
 	}
 	open.Commitments = slices.Clone(open.Commitments)
 	open.Commitments[i].Acknowledged, open.Commitments[i].Acknowledgement = true, c.Signature

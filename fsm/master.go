@@ -115,6 +115,7 @@ func (c Ceremony) putInForce(x *execution) {
 		Generation: deal.Generation, Threshold: c.Roster.Threshold, Commitments: deal.Commitments, Check: deal.Check,
 		Since: x.state.now, Ceremony: c.ID, Backup: deal.Backup, Rotation: x.state.Rotation(),
 	}
+	m.notePostQuantum(c, before)
 	action := Action("master.activate")
 	switch c.Purpose {
 	case PurposeCustodians:

@@ -373,7 +373,7 @@ func validNodeBytes(n Node) error {
 			return err
 		}
 	}
-	return nil
+	return n.validHybrid()
 }
 
 // ReplaceGossipKey gives the members that stay another key for gossip, each sealed to its HSM. Who left knows only the former one.

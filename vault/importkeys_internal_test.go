@@ -17,6 +17,7 @@ import (
 // countingKey counts how often it is destroyed.
 type countingKey struct{ destroyed int }
 
+func (*countingKey) Form() hsm.Form    { return hsm.FormRSA }
 func (*countingKey) PublicKey() []byte { return nil }
 func (*countingKey) Import(context.Context, hsm.Binding, []byte) (hsm.WrappedKey, error) {
 	return hsm.WrappedKey{}, hsm.ErrClosed

@@ -28,9 +28,10 @@ func (s ceremoniesServer) StartGenesis(ctx context.Context, r *vaultpb.StartGene
 // CommitEntropy implements vaultpb.CeremoniesServer.
 func (s ceremoniesServer) CommitEntropy(ctx context.Context, r *vaultpb.CommitEntropyRequest) (*vaultpb.CeremonyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
-		return ceremonyReply(s.vault.Seal.OrderCeremony(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.CommitEntropy{
+		return ceremonyReply(s.vault.Seal.Commit(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.CommitEntropy{
 			Ceremony: fsm.CeremonyID(r.GetCeremony()), Custodian: fsm.CustodianName(r.GetCustodian()), Commitment: r.GetCommitment(),
 			Signature: r.GetSignature(), RosterSignature: r.GetRosterSignature(),
+			Recipient: r.GetRecipient(), RecipientSignature: r.GetRecipientSignature(),
 		}))
 	})
 }

@@ -68,7 +68,9 @@ func stepToPB(s fsm.CeremonyStep) *vaultpb.CeremonyStep {
 }
 
 func commitmentToPB(c fsm.EntropyCommitment) *vaultpb.EntropyCommitment {
-	return &vaultpb.EntropyCommitment{Custodian: string(c.Custodian), Commitment: c.Commitment, Revealed: c.Revealed, Acknowledged: c.Acknowledged}
+	return &vaultpb.EntropyCommitment{
+		Custodian: string(c.Custodian), Commitment: c.Commitment, Revealed: c.Revealed, Acknowledged: c.Acknowledged, Recipient: c.Recipient,
+	}
 }
 
 func dealToPB(d *fsm.Deal) *vaultpb.Deal {
@@ -103,6 +105,12 @@ func mastersToPB(r seal.Rosters) *vaultpb.GetRostersReply {
 		out.Master = &vaultpb.Master{
 			Generation: r.Master.Generation, Threshold: r.Master.Threshold, Commitments: r.Master.Commitments,
 			Rotation: rotationToPB(r.Rotation), Drills: each(r.Drills, drillToPB), DealtAt: stamp(r.Master.Since),
+			PostQuantum: r.Master.PostQuantum(), PostQuantumSince: stamp(r.Master.PostQuantumSince),
+		}
+	}
+	for _, n := range r.Nodes {
+		if len(n.Hybrid.Key) > 0 {
+			out.HybridKeys = append(out.HybridKeys, &vaultpb.HybridKey{Node: string(n.ID), Key: n.Hybrid.Key, Signature: n.Hybrid.Signature})
 		}
 	}
 	return out

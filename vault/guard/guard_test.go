@@ -206,7 +206,7 @@ func (n *node) genesis() {
 	must(err)
 	sealed, err := ceremony.SealShareToCustodian(alice.Public().Recipient, shares[0], ceremony.Info{ClusterID: n.cluster, Ceremony: id, Custodian: "alice"})
 	must(err)
-	backup, err := ceremony.BackupKey(secret, n.cluster, 1)
+	backup, err := ceremony.BackupKey(secret, n.cluster, 1, false)
 	must(err)
 	transcript := ceremony.Transcript(c, commitments, backup.Recipient())
 	n.apply(fsm.PublishDeal{Ceremony: id, Boot: "boot", Deal: fsm.Deal{

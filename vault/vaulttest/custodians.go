@@ -31,7 +31,10 @@ func (c *Cluster) Genesis() {
 	for i, who := range c.Custodians {
 		_, _ = rand.Read(entropy[i][:]) // never fails
 		commitment := ceremony.CommitEntropy(open.ID, open.Nonce, who.Name(), entropy[i])
-		_, _, err := v.Seal.OrderCeremony(ctx, c.Admin, Request(), fsm.CommitEntropy{
+		recipient, err := who.HybridRecipient()
+		c.must(err)
+		open, _, err = v.Seal.Commit(ctx, c.Admin, Request(), fsm.CommitEntropy{
+			Recipient: recipient, RecipientSignature: who.Sign(fsm.RecipientMessage(open.ID, open.Nonce, who.Name(), recipient)),
 			Ceremony: open.ID, Custodian: who.Name(), Commitment: commitment[:],
 			Signature:       who.Sign(fsm.CommitmentMessage(open.ID, open.Nonce, who.Name(), commitment[:])),
 			RosterSignature: who.Sign(fsm.RosterMessage(fsm.RosterHash(open.Roster))),
@@ -39,7 +42,7 @@ func (c *Cluster) Genesis() {
 		c.must(err)
 	}
 	for i, who := range c.Custodians {
-		sealed, err := ceremony.SealToNode(v.Token.Exchange().PublicKey().Bytes(), ceremony.Info{
+		sealed, err := ceremony.SealToNode(c.KeyOf(v.ID, open.Hybrid()), ceremony.Info{
 			ClusterID: c.ID, Ceremony: open.ID, Node: v.ID, Custodian: who.Name(), Purpose: ceremony.PurposeEntropy,
 		}, entropy[i][:])
 		c.must(err)
@@ -59,6 +62,17 @@ func (c *Cluster) Genesis() {
 	}
 }
 
+// KeyOf is what a value for a member is encrypted to. It waits until the node has published its post-quantum key.
+func (c *Cluster) KeyOf(id fsm.NodeID, postQuantum bool) (key []byte) {
+	c.t.Helper()
+	c.await(func(s *fsm.State) bool {
+		n, _ := s.Node(id)
+		key, _ = ceremony.NodeKey(n.RosterNode(), n.Hybrid, postQuantum)
+		return key != nil
+	})
+	return key
+}
+
 // Unseal gives as many shares as are needed to every node of the roster that can be reached.
 func (c *Cluster) Unseal() {
 	c.t.Helper()
@@ -74,7 +88,10 @@ func (c *Cluster) Unseal() {
 		c.must(err)
 		var bundle []ceremony.NodeShare
 		for _, n := range roster.Nodes {
-			sealed, err := ceremony.SealToNode(n.ExchangeKey, ceremony.Info{
+			if !v.Replica.State().GetsShares(n) {
+				continue
+			}
+			sealed, err := ceremony.SealToNode(c.KeyOf(n.ID, who.PostQuantum(roster)), ceremony.Info{
 				ClusterID: c.ID, Ceremony: open.ID, Node: n.ID, Custodian: who.Name(), Purpose: ceremony.PurposeShare,
 			}, share.Encode())
 			c.must(err)
@@ -149,7 +166,7 @@ func (c *Cluster) BackupKey() *ceremony.BackupIdentity {
 	}
 	secret, err := ceremony.Combine(shares, m.Commitments, Threshold)
 	c.must(err)
-	key, err := ceremony.BackupKey(secret, c.ID, m.Generation)
+	key, err := ceremony.BackupKey(secret, c.ID, m.Generation, m.PostQuantum())
 	c.must(err)
 	return key
 }

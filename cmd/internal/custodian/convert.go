@@ -43,6 +43,7 @@ func CeremonyOf(c *vaultpb.Ceremony) fsm.Ceremony {
 		Commitments: each(c.GetCommitments(), func(e *vaultpb.EntropyCommitment) fsm.EntropyCommitment {
 			return fsm.EntropyCommitment{
 				Custodian: fsm.CustodianName(e.GetCustodian()), Commitment: e.GetCommitment(), Revealed: e.GetRevealed(), Acknowledged: e.GetAcknowledged(),
+				Recipient: e.GetRecipient(),
 			}
 		}),
 		Steps: each(c.GetSteps(), func(s *vaultpb.CeremonyStep) fsm.CeremonyStep {

@@ -26,7 +26,7 @@ func Drill(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder,
 		in := &vaultpb.DrillRequest{RequestId: newRequestID(), Custodian: string(h.Name())}
 		message := fsm.DrillMessage(s.current(), h.Name(), fsm.RequestID(in.GetRequestId()))
 		in.Signature = h.Sign(message)
-		in.Proof, err = share.Prove(message)
+		in.Proof, err = share.Prove(message, s.master.GetCommitments(), int(s.master.GetThreshold()))
 		share.Wipe()
 		if err != nil {
 			return nil, err

@@ -35,7 +35,7 @@ func readFresh(ctx context.Context, t talk, holders ...*Holder) (standing, error
 			return s, err
 		}
 		silent, err := s.hear(ctx, t)
-		again := errors.Is(err, errAnotherRoster) || err == nil && !s.enough() && len(t.o.Without) == 0
+		again := errors.Is(err, errAnotherRoster) || err == nil && (!s.enough() && len(t.o.Without) == 0 || s.awaitsKeys())
 		if again && look < maxLooks {
 			if err := t.o.Pause(ctx); err != nil {
 				return s, err

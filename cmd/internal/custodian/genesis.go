@@ -87,6 +87,7 @@ type dealing struct {
 	acted        bool           // in the latest step
 	told         string         // what it was last said to wait for
 	toldAt       time.Time
+	warned       bool // that the master key is not post-quantum
 }
 
 // look reads the ceremony: the latest genesis, then the one that this program takes part in.
@@ -115,7 +116,7 @@ func (g *dealing) check(holders []*Holder) error {
 	if err := g.vetted(r); err != nil {
 		return err
 	}
-	if _, err := exchangeKeyOf(r, c.Dealer); err != nil {
+	if _, err := rosterNode(r, c.Dealer); err != nil {
 		return err
 	}
 	for _, h := range holders {
@@ -295,12 +296,12 @@ func NodeNames(r fsm.Roster) string {
 	return strings.Join(names, ", ")
 }
 
-func exchangeKeyOf(r fsm.Roster, node fsm.NodeID) ([]byte, error) {
+func rosterNode(r fsm.Roster, node fsm.NodeID) (fsm.RosterNode, error) {
 	i := slices.IndexFunc(r.Nodes, func(n fsm.RosterNode) bool { return n.ID == node })
 	if i < 0 {
-		return nil, fmt.Errorf("%w: node %q is not in the roster", ErrShown, node)
+		return fsm.RosterNode{}, fmt.Errorf("%w: node %q is not in the roster", ErrShown, node)
 	}
-	return r.Nodes[i].ExchangeKey, nil
+	return r.Nodes[i], nil
 }
 
 // run does what each phase asks, until the ceremony is done or, with NoWait, waits for others.

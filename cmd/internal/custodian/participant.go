@@ -2,6 +2,7 @@ package custodian
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,8 +78,7 @@ func (g *dealing) commit(ctx context.Context, c fsm.Ceremony, p *participant) er
 	if c.Purpose == fsm.PurposeGenesis {
 		in.RosterSignature = p.Sign(fsm.RosterMessage(fsm.RosterHash(c.Roster)))
 	}
-	_, err := persist(ctx, g.talk, g.api.CommitEntropy, in)
-	if err != nil {
+	if err := g.sendRecipient(ctx, c, p, in); err != nil {
 		return fmt.Errorf("committing: %w", err)
 	}
 	p.committed, g.acted = true, true
@@ -96,7 +96,7 @@ func (g *dealing) reveal(ctx context.Context, c fsm.Ceremony, p *participant) er
 	if err := ceremony.CheckEntropy(entry.Commitment, c.ID, c.Nonce, p.Name(), entropy[:]); !committed || err != nil {
 		return fmt.Errorf("%w: the ceremony's commitment does not match this identity's", ErrShown)
 	}
-	key, err := exchangeKeyOf(c.Roster, c.Dealer)
+	key, err := g.dealerKey(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -130,6 +130,10 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 		p.acknowledged = true
 		return p.holds(c)
 	}
+	c, err := g.awaitShare(ctx, c, p)
+	if err != nil {
+		return err
+	}
 	share, err := g.checkDeal(c, p)
 	if err == nil {
 		err = p.change(func(id *ceremony.Identity) error { return g.store(id, share) })
@@ -151,6 +155,7 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 	}
 	p.acknowledged, g.acted = true, true
 	g.say.sayf("%s verified and stored the share", p.Name())
+	g.warnOfClassical(c)
 	return nil
 }
 
@@ -188,7 +193,7 @@ func (g *dealing) checkDeal(c fsm.Ceremony, p *participant) (ceremony.StoredShar
 	}
 	return ceremony.StoredShare{
 		ClusterID: c.Roster.ClusterID, Generation: c.Deal.Generation, Ceremony: c.ID, Roster: fsm.RosterHash(c.Roster), Sealed: sealed,
-	}, verifyShare(c, p, sealed)
+	}, cmp.Or(verifyShare(c, p, sealed), g.checkForm(c, sealed))
 }
 
 func sealedFor(c fsm.Ceremony, who fsm.CustodianName) ([]byte, error) {

@@ -261,6 +261,7 @@ type standing struct {
 	views   []fsm.View   // signed by nodes of the roster in force
 	without []fsm.NodeID // those of it that are known to be down
 	modes   sealModes
+	hybrid  hybridKeys
 }
 
 func (s standing) current() fsm.Roster { return s.chain[len(s.chain)-1] }
@@ -283,7 +284,7 @@ func readStanding(ctx context.Context, t talk, holders ...*Holder) (standing, er
 		return standing{}, fmt.Errorf("%w: there is no master key yet; generate one with: conclave ceremony host", ErrCeremony)
 	}
 	chain := each(reply.GetRosters(), rosters.Of)
-	s := standing{chain: chain, members: each(reply.GetMembers(), rosters.Node), master: reply.GetMaster()}
+	s := standing{chain: chain, members: each(reply.GetMembers(), rosters.Node), master: reply.GetMaster(), hybrid: reply.GetHybridKeys()}
 	if err := verifyChain(chain); err != nil {
 		return s, err
 	}

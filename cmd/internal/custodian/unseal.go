@@ -101,6 +101,7 @@ func Unseal(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		return nil, err
 	}
 	u := &unseal{talk: t, standing: s, recipients: s.recipients(), report: &UnsealReport{Nodes: s.outsiders(), rotating: s.master.GetRotation().GetStep() == string(fsm.StepUnseal)}}
+	u.leaveOutKeyless()
 	for _, n := range u.report.Nodes {
 		say.sayf("node %s: %s", n.Node, n.Reason)
 	}
@@ -108,6 +109,9 @@ func Unseal(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		if !s.stays(n) && !slices.ContainsFunc(u.report.Nodes, func(r NodeReport) bool { return r.Node == string(n.ID) }) {
 			say.sayf("node %s: it left the cluster, so it gets no share", n.ID)
 		}
+	}
+	if len(u.recipients) == 0 && len(s.recipients()) > 0 {
+		return u.report, fmt.Errorf("%w: no node of the roster has published its post-quantum key; try again in a moment", ErrCeremony)
 	}
 	if len(u.recipients) == 0 {
 		return u.report, fmt.Errorf("%w: no node of roster version %d is a member any more; add the current nodes first (conclave "+
@@ -229,7 +233,11 @@ func (s standing) bundle(h *Holder, id fsm.CeremonyID, share ceremony.Share, to 
 	defer clear(encoded)
 	var bundle []ceremony.NodeShare
 	for _, n := range to {
-		sealed, err := ceremony.SealToNode(n.ExchangeKey, ceremony.Info{
+		key, err := s.keyOf(n)
+		if err != nil {
+			return nil, err
+		}
+		sealed, err := ceremony.SealToNode(key, ceremony.Info{
 			ClusterID: s.clusterID(), Ceremony: id, Node: n.ID, Custodian: h.Name(), Purpose: ceremony.PurposeShare, SealMode: s.modes.of(n),
 		}, encoded)
 		if err != nil {

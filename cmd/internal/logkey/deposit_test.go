@@ -16,7 +16,7 @@ import (
 func TestDepositsThatCannotBeReadAreNotReplaced(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, logkey.DepositFile)
-	backup, err := ceremony.BackupKey(bytes.Repeat([]byte{1}, ceremony.SecretSize), "c1", 1)
+	backup, err := ceremony.BackupKey(bytes.Repeat([]byte{1}, ceremony.SecretSize), "c1", 1, false)
 	if err := errors.Join(err, os.Symlink(path, path)); err != nil {
 		t.Fatal(err)
 	}

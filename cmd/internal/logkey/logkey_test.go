@@ -22,7 +22,7 @@ func must(t testing.TB, err error) {
 }
 
 func backupKey(t testing.TB, generation uint32) *ceremony.BackupIdentity {
-	key, err := ceremony.BackupKey(bytes.Repeat([]byte{1}, ceremony.SecretSize), "cluster", generation)
+	key, err := ceremony.BackupKey(bytes.Repeat([]byte{1}, ceremony.SecretSize), "cluster", generation, false)
 	must(t, err)
 	return key
 }

@@ -165,7 +165,7 @@ func (m *Migration) openMaster(q epoch.Request, t hsm.Token, answers []epoch.Ans
 		return nil, err
 	}
 	defer secret.Wipe()
-	backupKey, err := ceremony.BackupKey(secret, in.ClusterID, in.Master.Generation)
+	backupKey, err := ceremony.BackupKey(secret, in.ClusterID, in.Master.Generation, false)
 	if err != nil {
 		return nil, err
 	}

@@ -218,6 +218,11 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 	if err != nil {
 		return epoch.Request{}, err
 	}
+	if r.saved.Master.PostQuantum() {
+		if n.Hybrid, err = ceremony.HybridKeyOf(r.token, n.RosterNode()); err != nil {
+			return epoch.Request{}, err
+		}
+	}
 	if lacks := slices.DeleteFunc(slices.Clone(r.saved.Algorithms), func(a string) bool { return slices.Contains(n.Device.Algorithms, a) }); len(lacks) > 0 {
 		return epoch.Request{}, fmt.Errorf("the HSM of this node (%s) cannot use %s, which keys in the backup need: use another HSM",
 			n.Device.HSM, strings.Join(lacks, ", "))
@@ -277,12 +282,16 @@ func (r *Restoration) Restore(ctx context.Context, files []string) (*Begun, erro
 
 // open decrypts the backup with the custodians' shares. Also has the master secret before it is wiped; nil: nobody else needs it.
 func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ceremony.Secret) error) (*backup.Content, *ceremony.BackupIdentity, error) {
-	secret, err := q.Secret(r.token.Exchange(), r.saved.Master, answers)
+	exchange, err := ceremony.Exchange(r.token, r.saved.Master.PostQuantum())
+	if err != nil {
+		return nil, nil, err
+	}
+	secret, err := q.Secret(exchange, r.saved.Master, answers)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer secret.Wipe()
-	key, err := ceremony.BackupKey(secret, r.saved.Cluster, r.saved.Master.Generation)
+	key, err := ceremony.BackupKey(secret, r.saved.Cluster, r.saved.Master.Generation, r.saved.Master.PostQuantum())
 	if err != nil {
 		return nil, nil, err
 	}

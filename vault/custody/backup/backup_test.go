@@ -264,7 +264,7 @@ func TestForeignKey(t *testing.T) {
 	c, file, _ := saved(t)
 	secret := make(ceremony.Secret, ceremony.SecretSize)
 	_, _ = rand.Read(secret) // never fails
-	foreign, err := ceremony.BackupKey(secret, c.ID, 1)
+	foreign, err := ceremony.BackupKey(secret, c.ID, 1, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,7 +147,7 @@ func (s Source) manifest(signer note.Signer) (Manifest, error) {
 	if err != nil {
 		return Manifest{}, err
 	}
-	master.Since, master.Ceremony = 0, ""
+	master.Since, master.Ceremony, master.PostQuantumSince, master.Recipients = 0, "", 0, nil
 	return Manifest{
 		Level:   s.State.FeatureLevel(),
 		Cluster: s.State.ClusterID(), Epoch: s.State.Cluster().Epoch, Index: s.State.Applied(), Time: s.State.Time().Time(), Written: s.Now.UTC(), Node: s.Node, Alone: s.Alone, Identity: public, Software: s.Software,

@@ -14,7 +14,7 @@ import (
 
 func backupKey(t *testing.T, secret ceremony.Secret, cluster string, generation uint32) *ceremony.BackupIdentity {
 	t.Helper()
-	key, err := ceremony.BackupKey(secret, cluster, generation)
+	key, err := ceremony.BackupKey(secret, cluster, generation, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +55,9 @@ func TestBackupKey(t *testing.T) {
 func TestBackupKeyRefuses(t *testing.T) {
 	secret := newSecret(t)
 	for name, make := range map[string]func() (*ceremony.BackupIdentity, error){
-		"secret":     func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret[1:], "c1", 1) },
-		"cluster":    func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret, "", 1) },
-		"generation": func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret, "c1", 0) },
+		"secret":     func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret[1:], "c1", 1, false) },
+		"cluster":    func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret, "", 1, false) },
+		"generation": func() (*ceremony.BackupIdentity, error) { return ceremony.BackupKey(secret, "c1", 0, false) },
 	} {
 		if _, err := make(); !errors.Is(err, ceremony.ErrDeal) {
 			t.Errorf("%s: %v", name, err)

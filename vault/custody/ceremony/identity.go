@@ -120,7 +120,14 @@ func (i *Identity) Sign(message []byte) []byte { return ed25519.Sign(i.keys.sign
 
 // OpenShare decrypts a share that was sealed to this identity under info. ErrOpen. The caller wipes it.
 func (i *Identity) OpenShare(sealed []byte, info Info) (Share, error) {
-	return openShare(i.keys.age, sealed, info)
+	if !SealedPostQuantum(sealed) {
+		return openShare(i.keys.age, sealed, info)
+	}
+	key, err := i.hybridIdentity()
+	if err != nil {
+		return Share{}, err
+	}
+	return openShare(key, sealed, info)
 }
 
 // PinRoster makes hash the root of the cluster's roster chain, for ever: another hash for the same cluster is refused, since it
@@ -291,6 +298,12 @@ func (i *Identity) Share(r fsm.Roster) (Share, error) {
 		return Share{}, fmt.Errorf("%w: custodian %s, cluster %s, generation %d", ErrNoShare, i.name, r.ClusterID, max(r.Generation, 1))
 	}
 	return i.OpenShare(s.Sealed, s.info(i.name))
+}
+
+// PostQuantum reports whether the share for a roster is of a post-quantum master key. Such a share leaves only under hybrid encryption.
+func (i *Identity) PostQuantum(r fsm.Roster) bool {
+	s, _ := i.latest(r)
+	return SealedPostQuantum(s.Sealed)
 }
 
 // Outdated are the cluster's shares that were stored before the one for a roster. Later ones are not: their ceremony may be open, or have ended after the backup

@@ -121,8 +121,12 @@ func restartInfo(clusterID string, to fsm.NodeID) Info {
 }
 
 // SealTo encrypts the key to a member's recorded exchange key. It travels in no other form. ErrSeal.
-func (k RestartKey) SealTo(clusterID string, n fsm.Node) ([]byte, error) {
-	return SealToNode(n.ExchangeKey, restartInfo(clusterID, n.ID), *k.value)
+func (k RestartKey) SealTo(clusterID string, n fsm.Node, postQuantum bool) ([]byte, error) {
+	key, err := NodeKey(n.RosterNode(), n.Hybrid, postQuantum)
+	if err != nil {
+		return nil, err
+	}
+	return SealToNode(key, restartInfo(clusterID, n.ID), *k.value)
 }
 
 // OpenRestartKey is the reverse, on that member. ErrOpen.
@@ -140,17 +144,30 @@ func OpenRestartKey(key ecdh.KeyExchanger, clusterID string, n fsm.NodeID, seale
 type RestartFile struct {
 	Made       uint64 // see fsm.RestartKey
 	Generation uint32
-	sealed     []byte
+	// PostQuantum says that the master is, and so which key of the node opens the file: see Exchange.
+	PostQuantum bool
+	sealed      []byte
 }
 
 const (
 	restartMagic = "conclave restart 1\n"
 	// restartSize is that of every file: magic, Made, Generation, then nonce, the keys sealed to the HSM, and tag.
 	restartSize = len(restartMagic) + 8 + 4 + 12 + 3*keySize + sealedOverhead + aeadTagSize
+	// The file of a post-quantum master has the same fields.
+	hybridRestartMagic = "conclave restart 2\n"
+	hybridRestartSize  = restartSize - sealedOverhead + hybridOverhead
 )
 
+func (f RestartFile) layout() (magic string, size int) {
+	if f.PostQuantum {
+		return hybridRestartMagic, hybridRestartSize
+	}
+	return restartMagic, restartSize
+}
+
 func (f RestartFile) header() []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64([]byte(restartMagic), f.Made), f.Generation)
+	magic, _ := f.layout()
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64([]byte(magic), f.Made), f.Generation)
 }
 
 // Encode returns the file's bytes.
@@ -158,22 +175,29 @@ func (f RestartFile) Encode() []byte { return append(f.header(), f.sealed...) }
 
 // DecodeRestartFile reads them. ErrOpen.
 func DecodeRestartFile(b []byte) (RestartFile, error) {
-	if len(b) != restartSize || string(b[:len(restartMagic)]) != restartMagic {
+	f := RestartFile{PostQuantum: len(b) == hybridRestartSize}
+	magic, size := f.layout()
+	if len(b) != size || string(b[:len(magic)]) != magic {
 		return RestartFile{}, ErrOpen
 	}
-	b = b[len(restartMagic):]
-	return RestartFile{Made: binary.BigEndian.Uint64(b), Generation: binary.BigEndian.Uint32(b[8:]), sealed: b[12:]}, nil
+	b = b[len(magic):]
+	f.Made, f.Generation, f.sealed = binary.BigEndian.Uint64(b), binary.BigEndian.Uint32(b[8:]), b[12:]
+	return f, nil
 }
 
 // NewRestartFile encrypts a master for a node. ErrSeal.
-func NewRestartFile(m *hsm.Master, n fsm.Node, key RestartKey, made uint64) (RestartFile, error) {
-	keys := keysOf(m)
-	defer clear(keys)
-	inner, err := SealToNode(n.ExchangeKey, Info{ClusterID: m.ClusterID, Node: n.ID, Purpose: PurposeRestart}, keys)
+func NewRestartFile(m *hsm.Master, n fsm.Node, key RestartKey, made uint64, postQuantum bool) (RestartFile, error) {
+	to, err := NodeKey(n.RosterNode(), n.Hybrid, postQuantum)
 	if err != nil {
 		return RestartFile{}, err
 	}
-	return RestartFile{Made: made, Generation: m.Generation}.holding(inner, key)
+	keys := keysOf(m)
+	defer clear(keys)
+	inner, err := SealToNode(to, Info{ClusterID: m.ClusterID, Node: n.ID, Purpose: PurposeRestart}, keys)
+	if err != nil {
+		return RestartFile{}, err
+	}
+	return RestartFile{Made: made, Generation: m.Generation, PostQuantum: postQuantum}.holding(inner, key)
 }
 
 func (f RestartFile) holding(inner []byte, key RestartKey) (RestartFile, error) {
@@ -204,7 +228,8 @@ func (f RestartFile) Rekey(from, to RestartKey, made uint64) (RestartFile, error
 		return RestartFile{}, err
 	}
 	defer clear(inner)
-	return RestartFile{Made: made, Generation: f.Generation}.holding(inner, to)
+	f.Made = made
+	return f.holding(inner, to)
 }
 
 // Open returns the master. ErrOpen. The caller wipes it.

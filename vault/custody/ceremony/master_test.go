@@ -56,7 +56,7 @@ func TestProofOfAShare(t *testing.T) {
 	secret := newSecret(t)
 	for threshold := 1; threshold <= 3; threshold++ {
 		shares, commitments := deal(t, secret, threshold, 3)
-		proof := got(shares[2].Prove([]byte("now")))
+		proof := got(shares[2].Prove([]byte("now"), commitments, threshold))
 		if err := ceremony.VerifyProof(proof, []byte("now"), 3, commitments, threshold); err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestProofOfAShare(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if again := got(shares[2].Prove([]byte("now"))); bytes.Equal(again[:ceremony.CommitmentSize], proof[:ceremony.CommitmentSize]) {
+		if again := got(shares[2].Prove([]byte("now"), commitments, threshold)); bytes.Equal(again[:ceremony.CommitmentSize], proof[:ceremony.CommitmentSize]) {
 			t.Error("two proofs have the same random")
 		}
 	}
@@ -84,7 +84,7 @@ func FuzzProofIsNotForged(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(got(shares[0].Prove([]byte("before"))))
+	f.Add(got(shares[0].Prove([]byte("before"), commitments, 2)))
 	f.Add(make([]byte, ceremony.CommitmentSize+ceremony.SecretSize))
 	f.Fuzz(func(t *testing.T, proof []byte) {
 		if ceremony.VerifyProof(proof, []byte("now"), 1, commitments, 2) == nil {
@@ -97,9 +97,9 @@ func TestRestartFileNeedsKeyAndHSM(t *testing.T) {
 	own, other := got(ecdh.P256().GenerateKey(rand.Reader)), got(ecdh.P256().GenerateKey(rand.Reader))
 	master, key, next := got(hsm.DeriveMaster(newSecret(t), "c1", 3)), ceremony.NewRestartKey(), ceremony.NewRestartKey()
 	n := fsm.Node{ID: "n1", ExchangeKey: own.PublicKey().Bytes()}
-	written := got(got(ceremony.NewRestartFile(master, n, key, 7)).Rekey(key, next, 9)).Encode()
+	written := got(got(ceremony.NewRestartFile(master, n, key, 7, false)).Rekey(key, next, 9)).Encode()
 	file := got(ceremony.DecodeRestartFile(written))
-	travelled := got(ceremony.OpenRestartKey(own, "c1", "n1", got(next.SealTo("c1", n))))
+	travelled := got(ceremony.OpenRestartKey(own, "c1", "n1", got(next.SealTo("c1", n, false))))
 	if file.Made != 9 || !sameMaster(got(file.Open(travelled, own, "c1", "n1")), master) {
 		t.Fatal("another master came back")
 	}
@@ -109,7 +109,7 @@ func TestRestartFileNeedsKeyAndHSM(t *testing.T) {
 	if _, err := file.Open(next, other, "c1", "n1"); !errors.Is(err, ceremony.ErrOpen) {
 		t.Errorf("with another HSM: %v", err)
 	}
-	if _, err := ceremony.OpenRestartKey(other, "c1", "n1", got(next.SealTo("c1", n))); !errors.Is(err, ceremony.ErrOpen) {
+	if _, err := ceremony.OpenRestartKey(other, "c1", "n1", got(next.SealTo("c1", n, false))); !errors.Is(err, ceremony.ErrOpen) {
 		t.Errorf("the key on another node: %v", err)
 	}
 	for i := range written {
@@ -128,7 +128,7 @@ func TestRestartFileNeedsKeyAndHSM(t *testing.T) {
 
 func FuzzRestartFileHasOneForm(f *testing.F) {
 	n := fsm.Node{ID: "n1", ExchangeKey: got(ecdh.P256().GenerateKey(rand.Reader)).PublicKey().Bytes()}
-	f.Add(got(ceremony.NewRestartFile(got(hsm.DeriveMaster(make([]byte, 48), "c1", 1)), n, ceremony.NewRestartKey(), 1)).Encode())
+	f.Add(got(ceremony.NewRestartFile(got(hsm.DeriveMaster(make([]byte, 48), "c1", 1)), n, ceremony.NewRestartKey(), 1, false)).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if file, err := ceremony.DecodeRestartFile(b); err == nil && !bytes.Equal(file.Encode(), b) {
 			t.Fatal("it is written otherwise")

@@ -15,7 +15,7 @@ func TestFilesOfANewerRelease(t *testing.T) {
 	releasetest.Refused(t, "a public card", err, ErrIdentity)
 
 	content := make([]byte, paperBytes-4)
-	content[0] = paperLayout + 1
+	content[0] = hybridLayout + 1
 	words := wordsOf(append(content, paperSum(content)...), PaperLines*lineWords)
 	_, err = Paper{Name: "alice", words: &words}.Identity()
 	releasetest.Refused(t, "a paper", err, ErrPaper)

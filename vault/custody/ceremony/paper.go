@@ -32,7 +32,9 @@ const (
 	PaperLines  = 20
 	lineWords   = 7
 	paperLayout = 1
-	paperBytes  = 1 + ed25519.SeedSize + ageBytes + ShareSize + 32 + 16 + 16 + 2 + 2 + 4
+	// hybridLayout has the same fields, and says that the share is of a post-quantum master key.
+	hybridLayout = 2
+	paperBytes   = 1 + ed25519.SeedSize + ageBytes + ShareSize + 32 + 16 + 16 + 2 + 2 + 4
 )
 
 // An age key is written in Bech32 (BIP 173), 5 bits to a letter. The paper has those bits as they are, with their checksum.
@@ -72,6 +74,9 @@ func (i *Identity) Paper(clusterID string) (Paper, error) {
 		}
 	}
 	b := slices.Concat([]byte{paperLayout}, i.keys.sign.Seed(), key, share.Encode(), i.pins[at].Roster[:], cluster[:], dealing[:])
+	if i.PostQuantum(roster) {
+		b[0] = hybridLayout
+	}
 	b = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(b, uint16(stored.Generation)), uint16(stored.Version))
 	b = append(b, paperSum(b)...)
 	defer clear(b)
@@ -141,7 +146,7 @@ func (p Paper) Identity() (*Identity, error) {
 		return nil, fmt.Errorf("%w: each line is valid, but the overall checksum is wrong: lines are missing, or come "+
 			"from two papers", ErrPaper)
 	}
-	if err := release.Check(ErrPaper, "the paper has layout", b[0], paperLayout); err != nil {
+	if err := release.Check(ErrPaper, "the paper has layout", b[0], hybridLayout); err != nil {
 		return nil, err
 	}
 	rest := b
@@ -160,13 +165,19 @@ func (p Paper) Identity() (*Identity, error) {
 	}
 	opener, err1 := age.ParseX25519Identity(agePrefix + string(letters))
 	share, err2 := DecodeShare(encoded)
-	if err1 != nil || err2 != nil || layout != paperLayout { // the causes may quote the key
+	if err1 != nil || err2 != nil || layout < paperLayout { // the causes may quote the key
 		return nil, fmt.Errorf("%w: the checksums match, but this is not an identity that this release knows", ErrPaper)
 	}
 	defer share.Wipe()
 	i := &Identity{name: p.Name, keys: &identityKeys{age: opener, sign: ed25519.NewKeyFromSeed(seed)}}
-	var err error
-	if stored.Sealed, err = SealShareToCustodian(opener.Recipient().String(), share, stored.info(p.Name)); err != nil {
+	recipient, err := i.HybridRecipient()
+	if err != nil {
+		return nil, err
+	}
+	if layout != hybridLayout {
+		recipient = opener.Recipient().String()
+	}
+	if stored.Sealed, err = SealShareToCustodian(recipient, share, stored.info(p.Name)); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(i.StoreShare(stored), i.PinRoster(stored.ClusterID, root)); err != nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/cloudflare/circl/zk/dl"
 )
 
-// A drill is a Schnorr proof (RFC 8235) that somebody knows the share whose public point follows from the Feldman commitments. It tells nothing of the share.
+// With Feldman's commitments, a drill is a Schnorr proof (RFC 8235) that somebody knows the share whose public point follows
+// from them. It tells nothing of the share. With hashes it is a signature: see hashcommit.go.
 
 // proofSize is a compressed point, then a scalar.
 const proofSize = CommitmentSize + SecretSize
@@ -15,7 +16,15 @@ const proofSize = CommitmentSize + SecretSize
 const proofDomain = "conclave/v1/ceremony/drill"
 
 // Prove makes a proof that counts for one message only (fsm.DrillMessage). ErrShare.
-func (s Share) Prove(message []byte) ([]byte, error) {
+func (s Share) Prove(message []byte, commitments [][]byte, threshold int) ([]byte, error) {
+	deal, err := decodeDeal(commitments, threshold)
+	if err != nil {
+		return nil, err
+	}
+	return deal.prove(s, message)
+}
+
+func (feldman) prove(s Share, message []byte) ([]byte, error) {
 	encoded := s.Encode()
 	defer clear(encoded)
 	value, ok := decodeScalar(encoded[2:])
@@ -36,20 +45,21 @@ func (s Share) Prove(message []byte) ([]byte, error) {
 
 // VerifyProof checks a proof of the share with a number. ErrShare, ErrDeal.
 func VerifyProof(proof, message []byte, number uint16, commitments [][]byte, threshold int) error {
-	points, err := decodeCommitments(commitments, threshold)
-	if err != nil {
-		return err
+	deal, err := decodeDeal(commitments, threshold)
+	if err == nil && !deal.proves(proof, message, number) {
+		return fmt.Errorf("%w: the proof is not of share %d", ErrShare, number)
 	}
-	bad := fmt.Errorf("%w: the proof is not of share %d", ErrShare, number)
+	return err
+}
+
+func (f feldman) proves(proof, message []byte, number uint16) bool {
 	if len(proof) != proofSize || number == 0 {
-		return bad
+		return false
 	}
 	v, err := decodeCommitments([][]byte{proof[:CommitmentSize]}, 1)
 	r, ok := decodeScalar(proof[CommitmentSize:])
-	if err != nil || !ok || !dl.Verify(curve, curve.Generator(), publicShare(points, number), dl.Proof{V: v[0], R: r}, []byte(proofDomain), message) {
-		return bad
-	}
-	return nil
+	return err == nil && ok &&
+		dl.Verify(curve, curve.Generator(), publicShare(f, number), dl.Proof{V: v[0], R: r}, []byte(proofDomain), message)
 }
 
 // publicShare evaluates the committed polynomial at a number, by Horner's rule.

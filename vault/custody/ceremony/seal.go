@@ -5,8 +5,10 @@ import (
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"crypto/hpke"
+	"crypto/mlkem"
 	"fmt"
 	"io"
+	"strings"
 
 	"filippo.io/age"
 
@@ -69,6 +71,8 @@ const (
 	exchangeKeySize         = 65 // uncompressed P-256 point; also HPKE's encapsulated key
 	aeadTagSize             = 16
 	sealedOverhead          = exchangeKeySize + aeadTagSize
+	hybridKeySize           = mlkem.EncapsulationKeySize768 + exchangeKeySize
+	hybridOverhead          = mlkem.CiphertextSize768 + sealedOverhead
 )
 
 // The suite is what a token-held P-256 key can take part in (an HSM has no X25519 agreement that all vendors offer), with
@@ -77,8 +81,8 @@ func suite() (hpke.KEM, hpke.KDF, hpke.AEAD) {
 	return hpke.DHKEM(ecdh.P256()), hpke.HKDFSHA256(), hpke.AES256GCM()
 }
 
-// SealToNode encrypts plaintext to a node's exchange key (65 bytes, an uncompressed P-256 point), bound to info. It does not say
-// who sealed: a bundle's signature does that.
+// SealToNode encrypts plaintext to a node's exchange key (65 bytes, an uncompressed P-256 point) or to its hybrid key (see
+// NodeKey), bound to info. It does not say who sealed: a bundle's signature does that.
 func SealToNode(exchangeKey []byte, info Info, plaintext []byte) ([]byte, error) {
 	if !info.complete() {
 		return nil, fmt.Errorf("%w: the context is incomplete", ErrSeal)
@@ -87,7 +91,9 @@ func SealToNode(exchangeKey []byte, info Info, plaintext []byte) ([]byte, error)
 		return nil, fmt.Errorf("%w: %d bytes, 1 to %d can be sealed", ErrSeal, len(plaintext), maxSealedPlaintextBytes)
 	}
 	kem, kdf, aead := suite()
-	if len(exchangeKey) != exchangeKeySize {
+	if len(exchangeKey) == hybridKeySize {
+		kem = hpke.MLKEM768P256()
+	} else if len(exchangeKey) != exchangeKeySize {
 		return nil, fmt.Errorf("%w: an exchange key of %d bytes", ErrSeal, len(exchangeKey))
 	}
 	key, err := kem.NewPublicKey(exchangeKey)
@@ -103,10 +109,13 @@ func SealToNode(exchangeKey []byte, info Info, plaintext []byte) ([]byte, error)
 
 // OpenAtNode decrypts what SealToNode sealed under the same info. ErrOpen for every failure. The caller wipes the result.
 func OpenAtNode(key ecdh.KeyExchanger, info Info, sealed []byte) ([]byte, error) {
-	if !info.complete() || len(sealed) <= sealedOverhead || len(sealed) > maxSealedPlaintextBytes+sealedOverhead {
+	if !info.complete() || len(sealed) <= sealedOverhead || len(sealed) > maxSealedPlaintextBytes+hybridOverhead {
 		return nil, ErrOpen
 	}
 	private, err := hpke.NewDHKEMPrivateKey(key)
+	if hybrid, is := key.(hybridExchange); is {
+		private, err = hpke.NewHybridPrivateKey(hybrid.mlkem, hybrid.KeyExchanger)
+	}
 	if err != nil || key.Curve() != ecdh.P256() {
 		return nil, ErrOpen
 	}
@@ -119,7 +128,7 @@ func OpenAtNode(key ecdh.KeyExchanger, info Info, sealed []byte) ([]byte, error)
 }
 
 // maxSealedShareBytes bounds what a custodian's program accepts as its share: an age file with one X25519 stanza around the
-// framed share takes about 500 bytes.
+// framed share takes about 500 bytes, and with a hybrid stanza about 1900.
 const maxSealedShareBytes = 4 << 10
 
 // shareLabel is the text in front of a share at rest. age authenticates its content but has no associated data, so the context
@@ -128,13 +137,13 @@ func shareLabel(info Info) frame {
 	return newFrame("conclave/v1/ceremony/share-at-rest").text(info.ClusterID).text(string(info.Ceremony)).text(string(info.Custodian))
 }
 
-// SealShareToCustodian encrypts a share to a custodian's age recipient (age1…). Of info it binds ClusterID, Ceremony and
+// SealShareToCustodian encrypts a share to a custodian's age recipient (age1… or age1pq…). Of info it binds ClusterID, Ceremony and
 // Custodian, which must not be empty; Node and Purpose do not matter. Any program that speaks age opens the result.
 func SealShareToCustodian(recipient string, share Share, info Info) ([]byte, error) {
 	if info.ClusterID == "" || info.Ceremony == "" || info.Custodian == "" || share.value == nil {
 		return nil, fmt.Errorf("%w: the context is incomplete", ErrSeal)
 	}
-	to, err := age.ParseX25519Recipient(recipient)
+	to, err := parseRecipient(recipient)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the recipient of custodian %s: %w", ErrSeal, info.Custodian, err)
 	}
@@ -145,6 +154,18 @@ func SealShareToCustodian(recipient string, share Share, info Info) ([]byte, err
 		return nil, fmt.Errorf("%w: %w", ErrSeal, err)
 	}
 	return sealed, nil
+}
+
+func parseRecipient(recipient string) (age.Recipient, error) {
+	if strings.HasPrefix(recipient, "age1pq1") { // Bech32 has no 1 after its separator, so no X25519 recipient begins so
+		return age.ParseHybridRecipient(recipient)
+	}
+	return age.ParseX25519Recipient(recipient)
+}
+
+// SealedPostQuantum reports whether a share at rest is under hybrid encryption and nothing else. age does not mix that with other kinds.
+func SealedPostQuantum(sealed []byte) bool {
+	return bytes.HasPrefix(sealed, []byte("age-encryption.org/v1\n-> mlkem768x25519 "))
 }
 
 func encrypt(plaintext []byte, to age.Recipient) ([]byte, error) {

@@ -217,18 +217,49 @@ func decodeCommitments(commitments [][]byte, threshold int) ([]group.Element, er
 	return points, nil
 }
 
-// Verify tells whether the share lies on the polynomial that the commitments belong to.
-func (s Share) Verify(commitments [][]byte, threshold int) error {
+// commitment is what a deal has published, in either form.
+type commitment interface {
+	// verify reports whether a share is of the deal; point is the same share as circl wants it.
+	verify(s Share, point secretsharing.Share) bool
+	// opens reports whether a secret is the deal's.
+	opens(Secret) bool
+	// prove and proves are the two sides of a drill.
+	prove(s Share, message []byte) ([]byte, error)
+	proves(proof, message []byte, number uint16) bool
+}
+
+func decodeDeal(commitments [][]byte, threshold int) (commitment, error) {
+	if IsPostQuantum(commitments) {
+		return decodeHashes(commitments, threshold)
+	}
 	points, err := decodeCommitments(commitments, threshold)
+	return feldman(points), err
+}
+
+// feldman commits to the coefficients of the polynomial.
+type feldman []group.Element
+
+func (f feldman) verify(_ Share, point secretsharing.Share) bool {
+	return secretsharing.Verify(uint(len(f)-1), point, secretsharing.SecretCommitment(f))
+}
+
+func (f feldman) opens(secret Secret) bool {
+	s, ok := decodeScalar(secret)
+	return ok && curve.NewElement().MulGen(s).IsEqual(f[0])
+}
+
+// Verify tells whether the share is one of the deal that the commitments belong to.
+func (s Share) Verify(commitments [][]byte, threshold int) error {
+	deal, err := decodeDeal(commitments, threshold)
 	if err != nil {
 		return err
 	}
-	_, err = s.verify(points)
+	_, err = s.verify(deal)
 	return err
 }
 
-// verify is Verify on decoded points; it returns the share as circl wants it.
-func (s Share) verify(points []group.Element) (secretsharing.Share, error) {
+// verify is Verify on decoded commitments; it returns the share as circl wants it.
+func (s Share) verify(deal commitment) (secretsharing.Share, error) {
 	bad := fmt.Errorf("%w: share %d", ErrShare, s.Number)
 	if s.value == nil || s.Number == 0 || s.Number > MaxCustodians {
 		return secretsharing.Share{}, bad
@@ -238,7 +269,7 @@ func (s Share) verify(points []group.Element) (secretsharing.Share, error) {
 		return secretsharing.Share{}, bad
 	}
 	share := secretsharing.Share{ID: curve.NewScalar().SetUint64(uint64(s.Number)), Value: value}
-	if !secretsharing.Verify(uint(len(points)-1), share, points) {
+	if !deal.verify(s, share) {
 		return secretsharing.Share{}, bad
 	}
 	return share, nil
@@ -247,28 +278,30 @@ func (s Share) verify(points []group.Element) (secretsharing.Share, error) {
 // Combine recovers the secret from threshold or more different shares. Every share is verified first, so that a bad one is
 // named, and the result is checked against the commitment to the secret.
 func Combine(shares []Share, commitments [][]byte, threshold int) (Secret, error) {
-	points, err := decodeCommitments(commitments, threshold)
+	deal, err := decodeDeal(commitments, threshold)
 	if err != nil {
 		return nil, err
 	}
-	verified, err := verifyAll(shares, points)
+	verified, err := verifyAll(shares, deal)
 	if err != nil {
 		return nil, err
 	}
 	if len(verified) < threshold {
 		return nil, fmt.Errorf("%w: %d of the %d needed", ErrTooFewShares, len(verified), threshold)
 	}
-	secret, err := secretsharing.Recover(uint(threshold-1), verified)
+	scalar, err := secretsharing.Recover(uint(threshold-1), verified)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrShare, err)
 	}
-	if !curve.NewElement().MulGen(secret).IsEqual(points[0]) {
+	secret, err := encodeSecret(scalar)
+	if err == nil && !deal.opens(secret) {
+		secret.Wipe()
 		return nil, fmt.Errorf("%w: the recovered secret does not match its commitment", ErrShare)
 	}
-	return encodeSecret(secret)
+	return secret, err
 }
 
-func verifyAll(shares []Share, points []group.Element) ([]secretsharing.Share, error) {
+func verifyAll(shares []Share, deal commitment) ([]secretsharing.Share, error) {
 	seen := make(map[uint16]bool, len(shares))
 	out := make([]secretsharing.Share, 0, len(shares))
 	for _, s := range shares {
@@ -276,7 +309,7 @@ func verifyAll(shares []Share, points []group.Element) ([]secretsharing.Share, e
 			return nil, fmt.Errorf("%w: share %d", ErrDuplicateShare, s.Number)
 		}
 		seen[s.Number] = true
-		v, err := s.verify(points)
+		v, err := s.verify(deal)
 		if err != nil {
 			return nil, err
 		}

@@ -333,9 +333,13 @@ func (r Request) Answer(who *ceremony.Identity, now time.Time) (Answer, error) {
 			return Answer{}, err
 		}
 		defer share.Wipe()
+		key, err := ceremony.NodeKey(r.Node(), r.Begin.Newcomer.Hybrid, who.PostQuantum(r.Roster()))
+		if err != nil {
+			return Answer{}, err
+		}
 		text := share.Encode()
 		defer clear(text)
-		if a.Share, err = ceremony.SealToNode(r.Node().ExchangeKey, r.info(who.Name()), text); err != nil {
+		if a.Share, err = ceremony.SealToNode(key, r.info(who.Name()), text); err != nil {
 			return Answer{}, err
 		}
 	}
@@ -409,7 +413,7 @@ func (r Request) Enough(answers []Answer) error {
 	return nil
 }
 
-// Secret recovers the master secret from the shares in answers, with the exchange key of the node's HSM. The caller wipes it.
+// Secret recovers the master secret from the shares in answers, with the node's key (ceremony.Exchange). The caller wipes it.
 func (r Request) Secret(key ecdh.KeyExchanger, m fsm.Master, answers []Answer) (ceremony.Secret, error) {
 	var shares []ceremony.Share
 	defer func() {

@@ -104,7 +104,7 @@ func (e *escrow) hear(_ context.Context, from fsm.NodeID, said heartbeat) (wants
 	if len(said.Sealed) == 0 {
 		return true, nil
 	}
-	key, err := ceremony.OpenRestartKey(e.k.cfg.Token.Exchange(), s.ClusterID(), e.k.plane.Node, said.Sealed)
+	key, err := e.k.openRestartKey(s, said.Sealed)
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
@@ -157,7 +157,7 @@ func (e *escrow) giveBack(ctx context.Context, to fsm.NodeID, asked askedBack) (
 	if h == nil || h.id != id { // it was forgotten meanwhile
 		return returned{Never: true}, nil
 	}
-	sealed, err := h.key.SealTo(s.ClusterID(), n)
+	sealed, err := h.key.SealTo(s.ClusterID(), n, postQuantum(s))
 	return returned{Sealed: sealed}, err
 }
 

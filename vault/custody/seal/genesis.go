@@ -42,9 +42,20 @@ type dealing struct {
 	random    []byte
 	entropies map[fsm.CustodianName][]byte
 	shares    map[fsm.CustodianName]ceremony.Share // of the master in force
+
+	deal *fsm.Deal                            // made once, so that late belongs to the deal that the log has
+	late map[fsm.CustodianName]ceremony.Share // the new shares that deal lacks: see fsm.Ceremony.Undealt
 }
 
 func (d *dealing) wipe() {
+	d.wipeInputs()
+	for _, s := range d.late {
+		s.Wipe()
+	}
+}
+
+// wipeInputs wipes what the deal was made of.
+func (d *dealing) wipeInputs() {
 	clear(d.random)
 	for _, e := range d.entropies {
 		clear(e)
@@ -77,6 +88,9 @@ type opening struct {
 
 // startDealing draws this node's part, and proposes the command that start makes of it.
 func (k *Keeper) startDealing(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, start func(opening) fsm.Command) (fsm.Ceremony, uint64, error) {
+	if err := k.publishHybridKey(ctx); err != nil { // custodians encrypt their contributions to it
+		return fsm.Ceremony{}, 0, err
+	}
 	said := opening{id: fsm.CeremonyID(uuid.NewString()), nonce: make([]byte, 32)}
 	d := &dealing{random: make([]byte, ceremony.EntropySize), entropies: map[fsm.CustodianName][]byte{}, shares: map[fsm.CustodianName]ceremony.Share{}}
 	if err := errors.Join(k.cfg.Token.Random(said.nonce), k.cfg.Token.Random(d.random)); err != nil {
@@ -214,7 +228,11 @@ func (k *dealer) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
 // takeEntropy opens and checks a value. It fails only for a reason that the log may show.
 func (k *dealer) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (bool, string) {
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: c.ID, Node: k.plane.Node, Custodian: e.Custodian, Purpose: ceremony.PurposeEntropy}
-	value, err := ceremony.OpenAtNode(k.token.Exchange(), info, e.Sealed)
+	exchange, reason := exchangeOf(k.token, c.Hybrid())
+	if reason != "" {
+		return false, reason
+	}
+	value, err := ceremony.OpenAtNode(exchange, info, e.Sealed)
 	if err != nil {
 		return false, "the value does not open on the dealing node"
 	}
@@ -241,14 +259,16 @@ func (k *dealer) followDealing(s *fsm.State) {
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.abandon(ctx, c.ID) })
 		case c.Phase == fsm.PhaseDeal:
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publish(ctx, s, c, d) })
+		case len(introduced(c)) > 0:
+			k.plane.Once(&k.publishing, func(ctx context.Context) { k.dealLate(ctx, c, d) })
 		}
 	}
 }
 
 // dealt returns this process's part of a ceremony in a phase that needs it; nil if it has none, as after a restart. Once the deal
-// is published nothing of it is needed any more.
+// is published with all shares, nothing of it is needed any more.
 func (k *dealer) dealt(c fsm.Ceremony) *dealing {
-	if c.Phase == fsm.PhaseAcknowledge {
+	if c.Phase == fsm.PhaseAcknowledge && len(c.Undealt()) == 0 {
 		return &dealing{}
 	}
 	k.mu.Lock()
@@ -267,7 +287,9 @@ func (k *dealer) forgetDealing(s *fsm.State) {
 	for id, d := range k.dealing {
 		c, known := s.Ceremonies().Get(id)
 		over := c.Phase == fsm.PhaseAcknowledge || c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted
-		if known && over {
+		if len(c.Undealt()) > 0 && s.Time().Before(c.ExpiresAt) {
+			d.wipeInputs()
+		} else if known && over {
 			d.wipe()
 			delete(k.dealing, id)
 		}
@@ -281,11 +303,17 @@ func (k *dealer) abandon(ctx context.Context, id fsm.CeremonyID) {
 	}
 }
 
-// publish deals. If its report stays unanswered, the next look at the state finds the phase where it was and deals anew.
+// publish deals. If its report stays unanswered, the next look at the state finds the phase where it was and reports again.
 func (k *dealer) publish(ctx context.Context, s *fsm.State, c fsm.Ceremony, d *dealing) {
-	deal, err := k.deal(s, c, d)
+	var err error
+	if d.deal == nil { // publishing admits one call at a time
+		var deal fsm.Deal
+		if deal, err = k.deal(s, c, d); err == nil {
+			d.deal = &deal
+		}
+	}
 	if err == nil {
-		_, err = k.plane.Report(ctx, fsm.PublishDeal{Ceremony: c.ID, Boot: k.plane.Boot, Deal: deal})
+		_, err = k.plane.Report(ctx, fsm.PublishDeal{Ceremony: c.ID, Boot: k.plane.Boot, Deal: *d.deal})
 	}
 	if err != nil && ctx.Err() == nil {
 		k.log.Warn("the deal is not published yet", "ceremony", c.ID, "err", err)
@@ -316,7 +344,7 @@ func (k *dealer) deal(s *fsm.State, c fsm.Ceremony, d *dealing) (deal fsm.Deal, 
 	if err != nil {
 		return deal, err
 	}
-	backup, err := ceremony.BackupKey(secret, c.Roster.ClusterID, deal.Generation)
+	backup, err := ceremony.BackupKey(secret, c.Roster.ClusterID, deal.Generation, c.DealsPostQuantum(m))
 	if err != nil {
 		return deal, err
 	}
@@ -330,13 +358,17 @@ func (k *dealer) deal(s *fsm.State, c fsm.Ceremony, d *dealing) (deal fsm.Deal, 
 		}
 		deal.Rewrapper = signer.Public().(ed25519.PublicKey)
 	}
-	shares, commitments, err := ceremony.Deal(secret, int(c.Roster.Threshold), len(c.Roster.Custodians))
+	split := ceremony.Deal
+	if c.DealsPostQuantum(m) {
+		split = ceremony.DealPostQuantum
+	}
+	shares, commitments, err := split(secret, int(c.Roster.Threshold), len(c.Roster.Custodians))
 	if err != nil {
 		return deal, err
 	}
 	deal.Commitments, deal.Check, deal.Backup = commitments, check.List(), backup.Recipient()
 	deal.Transcript = ceremony.Transcript(c, commitments, deal.Backup)
-	deal.Shares, err = sealShares(c, shares)
+	deal.Shares, err = k.sealShares(c, d, shares, deal.PostQuantum())
 	return deal, err
 }
 
@@ -350,18 +382,36 @@ func (k *dealer) newSecret(c fsm.Ceremony, d *dealing) (ceremony.Secret, error) 
 	return ceremony.HashToSecret(d.random, entropies, ceremony.EntropyTranscript(c))
 }
 
-func sealShares(c fsm.Ceremony, shares []ceremony.Share) ([]fsm.SealedShare, error) {
-	var out []fsm.SealedShare
+// sealShares encrypts the shares to their custodians, and keeps those whose post-quantum recipient is not known yet.
+func (k *dealer) sealShares(c fsm.Ceremony, d *dealing, shares []ceremony.Share, postQuantum bool) (out []fsm.SealedShare, _ error) {
+	late := map[fsm.CustodianName]ceremony.Share{}
 	for i, custodian := range c.Roster.Custodians {
-		info := ceremony.Info{ClusterID: c.Roster.ClusterID, Ceremony: c.ID, Custodian: custodian.Name}
-		sealed, err := ceremony.SealShareToCustodian(custodian.Recipient, shares[i], info)
+		recipient := custodian.Recipient
+		if postQuantum {
+			at := slices.IndexFunc(c.Commitments, func(e fsm.EntropyCommitment) bool { return e.Custodian == custodian.Name })
+			if recipient = c.Commitments[at].Recipient; recipient == "" {
+				late[custodian.Name] = shares[i]
+				continue
+			}
+		}
+		sealed, err := sealShare(c, custodian.Name, recipient, shares[i])
 		shares[i].Wipe()
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, fsm.SealedShare{Custodian: custodian.Name, Ciphertext: sealed})
+		out = append(out, sealed)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if d.late = late; k.dealing[c.ID] != d { // the ceremony has ended meanwhile
+		d.wipe()
 	}
 	return out, nil
+}
+
+func sealShare(c fsm.Ceremony, who fsm.CustodianName, recipient string, share ceremony.Share) (fsm.SealedShare, error) {
+	sealed, err := ceremony.SealShareToCustodian(recipient, share, ceremony.Info{ClusterID: c.Roster.ClusterID, Ceremony: c.ID, Custodian: who})
+	return fsm.SealedShare{Custodian: who, Ciphertext: sealed}, err
 }
 
 // Ceremonies returns those of a purpose ("": all) that the state keeps, the oldest first.

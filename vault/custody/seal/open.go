@@ -109,7 +109,7 @@ func (k *Keeper) reportGeneration(s *fsm.State) {
 }
 
 func checkMaster(secret ceremony.Secret, master *hsm.Master, m fsm.Master) error {
-	backup, err := ceremony.BackupKey(secret, master.ClusterID, master.Generation)
+	backup, err := ceremony.BackupKey(secret, master.ClusterID, master.Generation, m.PostQuantum())
 	if err != nil {
 		return err
 	}

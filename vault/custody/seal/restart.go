@@ -25,7 +25,7 @@ const (
 	// askEvery is how often a sealed node asks for it.
 	askEvery = 250 * time.Millisecond
 	// maxRestartFile is more than a restart file has.
-	maxRestartFile = 1024
+	maxRestartFile = 2048
 )
 
 // restarts is this node's own restart key and file (seal: peers).
@@ -152,7 +152,7 @@ func (r *restarts) arm(master *hsm.Master) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.replace(func(key ceremony.RestartKey) (ceremony.RestartFile, error) {
-		return ceremony.NewRestartFile(master, self, key, s.Applied())
+		return ceremony.NewRestartFile(master, self, key, s.Applied(), postQuantum(s))
 	})
 }
 
@@ -240,7 +240,7 @@ func (r *restarts) fetch(ctx context.Context, s *fsm.State, file ceremony.Restar
 		cancel()
 		var key ceremony.RestartKey
 		if err == nil && len(answer.Sealed) > 0 {
-			if key, err = ceremony.OpenRestartKey(r.k.cfg.Token.Exchange(), s.ClusterID(), r.k.plane.Node, answer.Sealed); err == nil {
+			if key, err = r.k.openRestartKey(s, answer.Sealed); err == nil {
 				r.whileSame(file, func() { r.key, got = &key, true })
 				return got
 			}
@@ -277,7 +277,11 @@ func (r *restarts) reopen(ctx context.Context) {
 	if r.k.Holds() || key == nil || r.void(s, *file, true) != nil {
 		return
 	}
-	master, err := file.Open(*key, r.k.cfg.Token.Exchange(), s.ClusterID(), r.k.plane.Node)
+	var master *hsm.Master
+	exchange, err := ceremony.Exchange(r.k.cfg.Token, file.PostQuantum)
+	if err == nil {
+		master, err = file.Open(*key, exchange, s.ClusterID(), r.k.plane.Node)
+	}
 	defer master.Wipe()
 	if m, _ := s.Master(); err == nil {
 		err = hasChecks(master, m.Check)
@@ -326,7 +330,7 @@ func (r *restarts) beat(ctx context.Context, last bool) {
 				return
 			}
 			with := said
-			r.whileSame(*file, func() { with.Sealed, _ = key.SealTo(s.ClusterID(), n) })
+			r.whileSame(*file, func() { with.Sealed, _ = key.SealTo(s.ClusterID(), n, file.PostQuantum) })
 			tell(n.ID, with)
 		})
 	}

@@ -49,6 +49,8 @@ type Keeper struct {
 	unsealing *semaphore.Weighted // one seal, unseal or restore at a time
 	gathering gathering           // shares for the open unseal ceremony; whoever holds unsealing touches it
 
+	hybridKey atomic.Pointer[fsm.HybridKey] // nil until the token has given it
+
 	cards    mailbox
 	dealer   dealer
 	rotation rotation
@@ -56,7 +58,7 @@ type Keeper struct {
 	escrow   escrow
 
 	// Work that is under way and need not be started again.
-	sealing, restoring, reporting atomic.Bool
+	sealing, restoring, reporting, publishingKey atomic.Bool
 }
 
 // New makes a keeper and starts nothing.
@@ -96,6 +98,7 @@ func (k *Keeper) React(s *fsm.State) {
 	k.dealer.followDealing(s)
 	k.forgetShares()
 	k.reportGeneration(s)
+	k.reportHybridKey(s)
 	k.rotation.react(s)
 }
 

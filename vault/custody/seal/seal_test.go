@@ -66,7 +66,7 @@ func TestAWrongShareIsItsCustodians(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cipher, err := ceremony.SealToNode(n.Token.Exchange().PublicKey().Bytes(), ceremony.Info{
+	cipher, err := ceremony.SealToNode(c.KeyOf(n.ID, true), ceremony.Info{
 		ClusterID: c.ID, Ceremony: open.ID, Node: n.ID, Custodian: bob.Name(), Purpose: ceremony.PurposeShare,
 	}, alices.Encode())
 	if err != nil {

@@ -253,7 +253,11 @@ func openShare(
 ) (ceremony.Share, string) {
 	own := slices.IndexFunc(d.Bundle, func(n ceremony.NodeShare) bool { return n.Node == node })
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: d.Ceremony, Node: node, Custodian: d.Custodian, Purpose: ceremony.PurposeShare}
-	clear1, reason := openSealed(token.Exchange(), info, d.Bundle[own].Sealed, mode)
+	exchange, reason := exchangeOf(token, m.PostQuantum())
+	if reason != "" {
+		return ceremony.Share{}, reason
+	}
+	clear1, reason := openSealed(exchange, info, d.Bundle[own].Sealed, mode)
 	if reason != "" {
 		return ceremony.Share{}, reason
 	}
@@ -313,6 +317,7 @@ type Rosters struct {
 	ClusterID string
 	Chain     []fsm.Roster
 	Members   []fsm.RosterNode // now, with the keys that they have now, by this node's word alone
+	Nodes     []fsm.Node       // for their hybrid keys
 	Master    fsm.Master
 	Mastered  bool
 	Drills    []fsm.Drill
@@ -327,7 +332,7 @@ func (k *Keeper) Rosters(ctx context.Context, c policy.Principal) (Rosters, erro
 		return Rosters{}, err
 	}
 	m, mastered := s.Master()
-	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: s.Eligible(), Master: m, Mastered: mastered, Drills: s.Ceremonies().Drills(), Rotation: ProgressOf(s), Index: s.Applied()}, nil
+	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: s.Eligible(), Nodes: s.Nodes(), Master: m, Mastered: mastered, Drills: s.Ceremonies().Drills(), Rotation: ProgressOf(s), Index: s.Applied()}, nil
 }
 
 // StartRoster proposes the next roster version, signed by one custodian.

@@ -33,7 +33,7 @@ func unsealing(t *testing.T, alter func(*vault.Config)) (n *vaulttest.Node, give
 		if err != nil {
 			return err
 		}
-		cipher, err := ceremony.SealToNode(n.Token.Exchange().PublicKey().Bytes(), ceremony.Info{
+		cipher, err := ceremony.SealToNode(c.KeyOf(n.ID, true), ceremony.Info{
 			ClusterID: c.ID, Ceremony: open.ID, Node: n.ID, Custodian: who.Name(), Purpose: ceremony.PurposeShare,
 		}, share.Encode())
 		if err != nil {

@@ -170,7 +170,8 @@ func TestADrillNeedsTheShare(t *testing.T) {
 	}
 	id := vaulttest.Request()
 	message := fsm.DrillMessage(roster, "alice", id)
-	proof, _ := bobs.Prove(message)
+	master, _ := c.state().Master()
+	proof, _ := bobs.Prove(message, master.Commitments, int(master.Threshold))
 	_, err = c.as(t, p.holders[0]).Drill(within(t), &vaultpb.DrillRequest{RequestId: string(id), Custodian: "alice", Proof: proof, Signature: p.holders[0].Sign(message)})
 	if m, _ := c.state().Master(); err == nil || len(m.Drills) > 0 {
 		t.Errorf("drills %v: %v", m.Drills, err)

@@ -1,0 +1,195 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A master key is post-quantum if no discrete logarithm reveals it: its commitments are hashes, and its shares and backups are under
+// hybrid encryption. vault/custody/ceremony has the cryptography. This file has the rules that every replica enforces.
+
+// PostQuantumLevel is the feature level from which nodes and custodians publish post-quantum keys.
+const PostQuantumLevel = 3
+
+// Sizes in bytes.
+const (
+	mlkemKeySize = 1184 // an ML-KEM-768 encapsulation key
+	// HybridBackupKeySize is that of an MLKEM1024-P384 public key.
+	HybridBackupKeySize = 1568 + backupKeySize
+	// SecretCommitmentSize is a SHA-384 hash. ShareCommitmentSize is such a hash, and then the Ed25519 key of the share's drills.
+	SecretCommitmentSize = 48
+	ShareCommitmentSize  = 48 + signingKeySize
+	maxHybridRecipient   = 2048 // age1pq… has 1959
+	maxNodeSignature     = 80   // ECDSA on P-256, in DER
+)
+
+// HybridKey is the ML-KEM-768 key that makes a node's exchange key a hybrid. The node's identity key signs it, so rosters need not list it.
+type HybridKey struct {
+	Key       []byte `cbor:"1,keyasint,omitempty"`
+	Signature []byte `cbor:"2,keyasint,omitempty"` // over HybridKeyMessage
+}
+
+// HybridKeyMessage is what a node signs to publish its ML-KEM key.
+func HybridKeyMessage(n RosterNode, key []byte) []byte {
+	return domain("hybrid key").node(n).bytes(key)
+}
+
+// SignedBy reports whether the key is well formed, and is that of a node with these keys.
+func (h HybridKey) SignedBy(n RosterNode) bool {
+	return len(h.Key) == mlkemKeySize && len(h.Signature) <= maxNodeSignature && n.Verifies(HybridKeyMessage(n, h.Key), h.Signature)
+}
+
+func (n Node) validHybrid() error {
+	if len(n.Hybrid.Key)+len(n.Hybrid.Signature) > 0 && !n.Hybrid.SignedBy(n.RosterNode()) {
+		return invalid("the post-quantum key of node %s is malformed, or not signed with the node's identity key", n.ID)
+	}
+	return nil
+}
+
+// PublishHybridKey records a node's ML-KEM key.
+type PublishHybridKey struct {
+	Node NodeID    `cbor:"1,keyasint,omitempty"`
+	Key  HybridKey `cbor:"2,keyasint,omitzero"`
+}
+
+func (c PublishHybridKey) by(_ *State, from NodeID) bool { return c.Node == from }
+
+// apply causes no event: the key gives nobody a right, and opens nothing without the exchange key that the custodians have signed.
+func (c PublishHybridKey) apply(x *execution) error {
+	n, known := x.state.Node(c.Node)
+	if !known {
+		return refuse(CodeNotFound, "there is no node %q", clip(string(c.Node)))
+	}
+	n.Hybrid = c.Key
+	if err := cmp.Or(validSize("the node's post-quantum key", c.Key.Key, mlkemKeySize, mlkemKeySize), n.validHybrid()); err != nil {
+		return err
+	}
+	x.state.nodes.Set(n.ID, &n)
+	return nil
+}
+
+// PostQuantum reports whether the master key resists an attacker who can compute discrete logarithms.
+func (m Master) PostQuantum() bool { return len(m.Backup) == HybridBackupKeySize }
+
+// PostQuantum reports whether the deal is of a post-quantum master key.
+func (d Deal) PostQuantum() bool { return Master{Backup: d.Backup}.PostQuantum() }
+
+// Hybrid reports whether every custodian of the next roster has published a post-quantum recipient. A new master key is post-quantum
+// exactly then, so that a custodian with an older program can still take part.
+func (c Ceremony) Hybrid() bool {
+	return len(c.Commitments) == len(c.Roster.Custodians) &&
+		!slices.ContainsFunc(c.Commitments, func(e EntropyCommitment) bool { return e.Recipient == "" })
+}
+
+// DealsPostQuantum reports the form in which a ceremony must deal. New shares of the master in force keep its form.
+func (c Ceremony) DealsPostQuantum(inForce Master) bool {
+	if c.Purpose == PurposeCustodians {
+		return inForce.PostQuantum()
+	}
+	return c.Hybrid()
+}
+
+// RecipientMessage is what a custodian signs to publish their post-quantum recipient. Cards have no room for it.
+func RecipientMessage(c CeremonyID, nonce []byte, who CustodianName, recipient string) []byte {
+	return domain("hybrid recipient").text(string(c)).bytes(nonce).text(string(who)).text(recipient)
+}
+
+// checkRecipient also keeps a post-quantum master from being replaced by a classical one.
+func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
+	if m, _ := s.Master(); c.Recipient == "" && m.PostQuantum() {
+		return refuse(CodeUnsupported, "the master key is post-quantum, and the program of custodian %s is too old for that: upgrade it",
+			clip(string(c.Custodian)))
+	} else if c.Recipient == "" {
+		return nil
+	}
+	return cmp.Or(validText("a custodian's post-quantum recipient", c.Recipient, maxHybridRecipient),
+		checkSignature(open.Roster, c.Custodian, RecipientMessage(open.ID, open.Nonce, c.Custodian, c.Recipient), c.RecipientSignature))
+}
+
+// A change of custodians has no phase in which everybody speaks before the deal. So the deal leaves out the shares of newcomers, and the
+// dealing node adds each when its custodian has published a recipient. That way nobody has to run their command once more.
+
+// knownRecipient is the post-quantum recipient of a custodian who is in the roster in force; empty for anybody else.
+func (s *State) knownRecipient(who Custodian) string {
+	roster, _ := s.Roster()
+	if i := slices.IndexFunc(roster.Custodians, who.Equal); i >= 0 && i < len(s.master.Recipients) {
+		return s.master.Recipients[i]
+	}
+	return ""
+}
+
+// introduces reports whether the command is a newcomer's in such a change.
+func (c CommitEntropy) introduces(s *State) bool {
+	m, _ := s.Master()
+	return c.purpose(s) == PurposeCustodians && m.PostQuantum()
+}
+
+func (c CommitEntropy) introduce(x *execution) error {
+	open, err := x.inPhase(c.Ceremony, PurposeCustodians, PhaseAcknowledge)
+	if err != nil {
+		return err
+	}
+	if err := c.checkRecipient(x.state, open); err != nil {
+		return err
+	}
+	x.result.Ceremony = open.ID
+	if i := open.commitmentOf(c.Custodian); open.Commitments[i].Recipient == "" {
+		open.Commitments = slices.Clone(open.Commitments)
+		open.Commitments[i].Recipient = c.Recipient
+		open.note(x, string(c.Custodian), x.deed.Action, "custodian="+string(c.Custodian), PhaseAcknowledge)
+	}
+	return nil
+}
+
+// Undealt lists the custodians whose shares the published deal lacks.
+func (c Ceremony) Undealt() (all []EntropyCommitment) {
+	if c.Phase != PhaseAcknowledge || c.Deal == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Commitments), func(e EntropyCommitment) bool {
+		return slices.ContainsFunc(c.Deal.Shares, func(s SealedShare) bool { return s.Custodian == e.Custodian })
+	})
+}
+
+// complete adds newcomers' shares to a published deal, and changes nothing else of it.
+func (c PublishDeal) complete(x *execution, open Ceremony) error {
+	if err := checkDealer(open, c.Boot); err != nil {
+		return err
+	}
+	deal := *open.Deal
+	deal.Shares = slices.Concat(deal.Shares, c.Deal.Shares)
+	if c.Deal.Transcript != deal.Transcript || len(c.Deal.Shares) == 0 {
+		return invalid("these are not further shares of the published deal")
+	}
+	if err := validShares(deal.Shares, open.Roster, true); err != nil {
+		return err
+	}
+	open.Deal = &deal
+	open.note(x, "", x.deed.Action, "custodian="+string(c.Deal.Shares[0].Custodian), PhaseAcknowledge)
+	return nil
+}
+
+// validHashCommitments checks those of a post-quantum deal: one to the secret, and then one to each share.
+func validHashCommitments(commitments [][]byte, r Roster) error {
+	if len(commitments) != 1+len(r.Custodians) {
+		return invalid("a post-quantum deal for %d custodians needs one commitment more, not %d", len(r.Custodians), len(commitments))
+	}
+	err := validSize("the commitment to the secret", commitments[0], SecretCommitmentSize, SecretCommitmentSize)
+	for _, c := range commitments[1:] {
+		err = cmp.Or(err, validSize("the commitment to a share", c, ShareCommitmentSize, ShareCommitmentSize))
+	}
+	return err
+}
+
+// notePostQuantum completes the record of a master that a ceremony puts in force.
+func (m *Master) notePostQuantum(c Ceremony, before *Master) {
+	if !m.PostQuantum() {
+		return
+	}
+	if m.PostQuantumSince = m.Since; before != nil && before.PostQuantum() {
+		m.PostQuantumSince = before.PostQuantumSince
+	}
+	for _, who := range c.Roster.Custodians {
+		m.Recipients = append(m.Recipients, c.Commitments[c.commitmentOf(who.Name)].Recipient)
+	}
+}

@@ -1,0 +1,123 @@
+package ceremony
+
+import (
+	"crypto/ed25519"
+	"crypto/hkdf"
+	"crypto/sha512"
+	"crypto/subtle"
+	"fmt"
+	"slices"
+
+	"github.com/cloudflare/circl/secretsharing"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// A post-quantum deal commits by SHA-384: first to the secret, then to each share. A secret or share has 384 random bits, so it needs no
+// blinding value. A share's commitment is followed by the Ed25519 key that signs its drills.
+
+// hashes are such commitments, for a threshold.
+type hashes struct {
+	all       [][]byte
+	threshold int
+}
+
+// IsPostQuantum reports whether commitments are hashes, and not Feldman's points.
+func IsPostQuantum(commitments [][]byte) bool {
+	return len(commitments) > 0 && len(commitments[0]) == fsm.SecretCommitmentSize
+}
+
+func decodeHashes(commitments [][]byte, threshold int) (hashes, error) {
+	shares := commitments[1:]
+	if threshold < 1 || threshold > len(shares) || len(shares) > MaxCustodians ||
+		slices.ContainsFunc(shares, func(c []byte) bool { return len(c) != fsm.ShareCommitmentSize }) {
+		return hashes{}, fmt.Errorf("%w: %d commitments for a threshold of %d, or one of a wrong size", ErrDeal, len(commitments), threshold)
+	}
+	return hashes{commitments, threshold}, nil
+}
+
+func hashOf(f frame) []byte {
+	defer clear(f)
+	sum := sha512.Sum384(f)
+	return sum[:]
+}
+
+// commitSecret depends on nothing else, so a change of custodians keeps it.
+func commitSecret(secret []byte) []byte {
+	return hashOf(newFrame("conclave/v1/ceremony/secret-commitment").bytes(secret))
+}
+
+func (h hashes) commit(s Share) ([]byte, error) {
+	drill, err := s.drillKey()
+	if err != nil {
+		return nil, err
+	}
+	defer clear(drill)
+	encoded := s.Encode()
+	defer clear(encoded)
+	hash := hashOf(newFrame("conclave/v1/ceremony/share-commitment").bytes(h.all[0]).number(h.threshold).bytes(encoded))
+	return append(hash, drill[ed25519.SeedSize:]...), nil
+}
+
+// drillKey signs for a share. A discrete logarithm gives this key's scalar, which is a hash of a hash of the share.
+func (s Share) drillKey() (ed25519.PrivateKey, error) {
+	encoded := s.Encode()
+	defer clear(encoded)
+	seed, err := hkdf.Key(sha512.New384, encoded, nil, "conclave/v1/ceremony/drill-key", ed25519.SeedSize)
+	if err != nil {
+		return nil, fmt.Errorf("deriving the drill key of share %d: %w", s.Number, err)
+	}
+	defer clear(seed)
+	return ed25519.NewKeyFromSeed(seed), nil
+}
+
+func (h hashes) has(number uint16) bool { return number > 0 && int(number) < len(h.all) }
+
+func (h hashes) verify(s Share, _ secretsharing.Share) bool {
+	if !h.has(s.Number) {
+		return false
+	}
+	want, err := h.commit(s)
+	return err == nil && subtle.ConstantTimeCompare(want, h.all[s.Number]) == 1
+}
+
+func (h hashes) opens(secret Secret) bool {
+	return subtle.ConstantTimeCompare(commitSecret(secret), h.all[0]) == 1
+}
+
+func (h hashes) prove(s Share, message []byte) ([]byte, error) {
+	key, err := s.drillKey()
+	if err != nil {
+		return nil, err
+	}
+	defer clear(key)
+	return ed25519.Sign(key, message), nil
+}
+
+func (h hashes) proves(proof, message []byte, number uint16) bool {
+	return h.has(number) && VerifySignature(h.all[number][sha512.Size384:], message, proof) == nil
+}
+
+// DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete logarithms. Hashes do not show
+// that the shares lie on one polynomial, so it checks that here: every share must recover the secret together with its neighbours.
+func DealPostQuantum(secret []byte, threshold, n int) ([]Share, [][]byte, error) {
+	shares, _, err := Deal(secret, threshold, n) // Feldman's commitments are dropped
+	if err != nil {
+		return nil, nil, err
+	}
+	h := hashes{[][]byte{commitSecret(secret)}, threshold}
+	for _, s := range shares {
+		c, err := h.commit(s)
+		if err != nil {
+			return nil, nil, err
+		}
+		h.all = append(h.all, c)
+	}
+	for first := range n - threshold + 1 { // neighbouring windows share threshold points, the secret among them, so one polynomial has all
+		again, err := Combine(shares[first:first+threshold], h.all, threshold)
+		if again.Wipe(); err != nil {
+			return nil, nil, fmt.Errorf("%w: the shares do not recover the secret: %w", ErrDeal, err)
+		}
+	}
+	return shares, h.all, nil
+}

@@ -1,0 +1,113 @@
+package seal
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdh"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// postQuantum reports the form of the master in force, which is also the form in which its shares and restart keys travel.
+func postQuantum(s *fsm.State) bool {
+	m, _ := s.Master()
+	return m.PostQuantum()
+}
+
+// openRestartKey decrypts a restart key that was sealed to this node.
+func (k *Keeper) openRestartKey(s *fsm.State, sealed []byte) (ceremony.RestartKey, error) {
+	exchange, err := ceremony.Exchange(k.cfg.Token, postQuantum(s))
+	if err != nil {
+		return ceremony.RestartKey{}, err
+	}
+	return ceremony.OpenRestartKey(exchange, s.ClusterID(), k.plane.Node, sealed)
+}
+
+// exchangeOf is ceremony.Exchange with a reason that the log may show.
+func exchangeOf(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason string) {
+	key, err := ceremony.Exchange(t, postQuantum)
+	if err != nil {
+		return nil, "the node's HSM did not give its post-quantum key"
+	}
+	return key, ""
+}
+
+// reportHybridKey has this node's ML-KEM key published, unless the state has it. It never blocks.
+func (k *Keeper) reportHybridKey(s *fsm.State) {
+	if k.lacksHybridKey(s) {
+		k.plane.Once(&k.publishingKey, func(ctx context.Context) {
+			if err := k.publishHybridKey(ctx); err != nil && ctx.Err() == nil {
+				k.log.Debug("this node's post-quantum key is not published yet", "err", err)
+			}
+		})
+	}
+}
+
+func (k *Keeper) lacksHybridKey(s *fsm.State) bool {
+	self, member := s.Node(k.plane.Node)
+	own := k.hybridKey.Load()
+	return member && s.FeatureLevel() >= fsm.PostQuantumLevel && (own == nil || !bytes.Equal(own.Key, self.Hybrid.Key))
+}
+
+// publishHybridKey returns when the state has the key.
+func (k *Keeper) publishHybridKey(ctx context.Context) error {
+	if s := k.plane.State(); k.lacksHybridKey(s) && k.hybridKey.Load() == nil {
+		self, _ := s.Node(k.plane.Node)
+		own, err := ceremony.HybridKeyOf(k.cfg.Token, self.RosterNode())
+		if err != nil {
+			return err
+		}
+		k.hybridKey.Store(&own)
+	}
+	if !k.lacksHybridKey(k.plane.State()) {
+		return nil
+	}
+	if s, err := k.plane.Current(ctx); err != nil || !k.lacksHybridKey(s) { // a node that has just started may be behind
+		return err
+	}
+	return k.plane.Tell(ctx, fsm.PublishHybridKey{Node: k.plane.Node, Key: *k.hybridKey.Load()})
+}
+
+// Commit records a custodian's commitment. Below fsm.PostQuantumLevel it drops their recipient, which their program sends in any case.
+func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.CommitEntropy) (fsm.Ceremony, uint64, error) {
+	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), fsm.Resource{})
+	switch {
+	case err != nil:
+		return fsm.Ceremony{}, 0, err
+	case s.FeatureLevel() < fsm.PostQuantumLevel:
+		cmd.Recipient, cmd.RecipientSignature = "", nil
+	case cmd.Recipient != "": // the state machine parses no keys
+		if err := ceremony.CheckRecipient(cmd.Recipient); err != nil {
+			return fsm.Ceremony{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		}
+	}
+	return k.OrderCeremony(ctx, c, id, cmd)
+}
+
+// introduced lists the newcomers who lack a share in the published deal, and have sent their recipient since.
+func introduced(c fsm.Ceremony) []fsm.EntropyCommitment {
+	return slices.DeleteFunc(c.Undealt(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
+}
+
+// dealLate publishes the share of one of them.
+func (k *dealer) dealLate(ctx context.Context, c fsm.Ceremony, d *dealing) {
+	who := introduced(c)[0]
+	k.mu.Lock()
+	share, kept := d.late[who.Custodian]
+	sealed, err := sealShare(c, who.Custodian, who.Recipient, share)
+	kept = kept && k.dealing[c.ID] == d // otherwise it was wiped meanwhile
+	k.mu.Unlock()
+	if err == nil && kept {
+		late := fsm.Deal{Transcript: c.Deal.Transcript, Shares: []fsm.SealedShare{sealed}}
+		_, err = k.plane.Report(ctx, fsm.PublishDeal{Ceremony: c.ID, Boot: k.plane.Boot, Deal: late})
+	}
+	if err != nil && ctx.Err() == nil {
+		k.log.Warn("a new custodian's share is not published yet", "ceremony", c.ID, "err", err)
+	}
+}
