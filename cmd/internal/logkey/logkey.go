@@ -237,9 +237,6 @@ func (d Deposits) Has(to ceremony.BackupRecipient) bool {
 var ErrNotDeposited = errors.New("its log key is not encrypted to this backup's master key; use a backup from a time when the " +
 	"node was running")
 
-// PostQuantum reports whether a backup key has the size of an MLKEM1024-P384 key.
-func PostQuantum(backupKey []byte) bool { return len(backupKey) == 1665 }
-
 // ErrClassical reports a backup key that opens only the records from before the master became post-quantum.
 var ErrClassical = errors.New("this backup is from before the master key became post-quantum, so its shares do not open the later " +
 	"records; use a newer backup")
@@ -249,8 +246,8 @@ func (d Deposits) Check(to ceremony.BackupRecipient) error {
 	if !d.Has(to) {
 		return ErrNotDeposited
 	}
-	extended := slices.ContainsFunc(d.all, func(one deposit) bool { return PostQuantum(one.To) })
-	if extended && !PostQuantum(to) {
+	extended := slices.ContainsFunc(d.all, func(one deposit) bool { return ceremony.BackupRecipient(one.To).PostQuantum() })
+	if extended && !to.PostQuantum() {
 		return ErrClassical
 	}
 	return nil
@@ -272,7 +269,7 @@ func (s *Secret) Deposit(dir string, to ceremony.BackupRecipient) error {
 	key := s.Marshal()
 	defer clear(key)
 	switch {
-	case !PostQuantum(to):
+	case !to.PostQuantum():
 		key = key[:datakey.Size]
 	case s.Second == nil:
 		return hsm.ErrNoSeed

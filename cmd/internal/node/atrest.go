@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/identity/members"
@@ -21,7 +20,7 @@ func (n *node) followLogKey(s *fsm.State) error {
 		return err
 	}
 	seed := n.written.Load().Seed
-	if master, _ := s.Master(); seed.Seals || !logkey.PostQuantum(master.Backup) {
+	if master, _ := s.Master(); seed.Seals || !master.PostQuantum() {
 		return nil
 	}
 	n.rest.Logs.Extend(*n.rest.Secret.Second, true) // the deposit needed it

@@ -24,7 +24,6 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
@@ -125,7 +124,7 @@ func (w *world) restored(saved string, logs []string, complete bool) *fsm.State 
 	seed, err := datadir.RecordedSeed(cfg.DataDir, t)
 	w.must(err)
 	master, _ := state.Master()
-	if seed.Original != (state.FeatureLevel() >= datadir.SeedLevel) || seed.Seals != logkey.PostQuantum(master.Backup) {
+	if seed.Original != (state.FeatureLevel() >= datadir.SeedLevel) || seed.Seals != master.PostQuantum() {
 		w.t.Errorf("the restored node's seed: %+v", seed)
 	}
 	key, err := datadir.LogKey(t, seed)

@@ -9,10 +9,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/audit/journal"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // raiseToSeeds takes a cluster from the level before to datadir.SeedLevel.
@@ -66,6 +73,92 @@ func TestATokenWithoutTheSeedChangesNothing(t *testing.T) {
 		w.start("n2")
 		if w.node("n1").written.Load().Seed.Original || !w.join("n3", w.leader()).membership.Seed.Original {
 			t.Error("only a node that joins now has an original seed")
+		}
+	})
+}
+
+// readable counts the events and the uses of a key that a log key opens on a disk.
+func readable(dir string, key *datakey.Key) (events, uses int, err error) {
+	for _, err = range journal.Remains(filepath.Join(dir, datadir.JournalDir), key) {
+		if err == nil {
+			events++
+		}
+	}
+	_, failed := usage.Walk(filepath.Join(dir, datadir.UsageDir), key, func(e usage.Entry) error {
+		if e.Key == "pay" {
+			uses++
+		}
+		return nil
+	})
+	return events, uses, errors.Join(err, failed)
+}
+
+func TestAPostQuantumMasterExtendsTheLogKey(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.level = datadir.SeedLevel - 1
+		first := w.unsealed(1)
+		w.create(first, "pay", hsm.Ed25519)
+		use := func() {
+			w.within(time.Minute, "the key signs", func() bool { return w.signs(w.node("n1"), "pay") })
+			time.Sleep(5 * time.Second) // of the bubble's clock, for the usage log
+		}
+		exported, err := logkey.Of(first.token, false)
+		w.must(err)
+		w.raiseToSeeds()
+		use()
+		classical, _ := w.save(first)
+		dir := w.config("n1").DataDir
+		if _, uses, err := readable(dir, exported.Key()); err != nil || uses != 1 {
+			t.Fatalf("under a classical master, the exported key opens %d uses: %v", uses, err)
+		}
+
+		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
+		w.reaches(fsm.StepBackup, time.Minute)
+		w.within(time.Minute, "the second secret seals", func() bool { return first.written.Load().Seed.Seals })
+		hybrid, _ := w.save(first)
+		use()
+		_, err = w.change(w.ctx(), first, request(), "pay", fsm.ActionSuspend)
+		w.must(err)
+		events, uses, err := readable(dir, exported.Key())
+		if !errors.Is(err, datakey.ErrIncomplete) || uses != 1 || uint64(events) >= first.journal.Next() {
+			t.Errorf("the earlier export opens %d events and %d uses: %v", events, uses, err)
+		}
+
+		w.stop("n1")
+		reopened := &node{cfg: w.config("n1"), log: logger(), token: w.reopenToken("n1").(token.Token)}
+		w.must(errors.Join(reopened.join(w.ctx()), reopened.openJournal(w.ctx())))
+		if _, err := exported.Key().Open(nil, reopened.rest.Logs.Seal(nil, nil, nil), nil); !errors.Is(err, datakey.ErrIncomplete) {
+			t.Errorf("after a restart, and before any state is replayed, a record is under the first secret: %v", err)
+		}
+		reopened.close()
+		w.start("n1")
+		w.within(time.Minute, "the node has replayed its log", func() bool {
+			return w.node("n1").replica.State().Cluster().MasterGeneration == 2
+		})
+
+		disk, out, cfg := filepath.Join(t.TempDir(), "disk"), filepath.Join(t.TempDir(), "n1.log-key"), w.spare()
+		w.must(w.copyDisk("n1", disk))
+		if _, err := recovery.Open(cfg, classical, []string{disk}, nil); !errors.Is(err, logkey.ErrClassical) {
+			t.Errorf("with the classical backup: %v", err)
+		}
+		if _, err := recovery.Open(cfg, classical, []string{disk}, nil, exported.Key()); !errors.Is(err, datakey.ErrIncomplete) {
+			t.Errorf("with the classical backup and the earlier export: %v", err)
+		}
+		q := w.asked(cfg, hybrid, []string{disk}, false, true)
+		r, err := recovery.Open(cfg, hybrid, []string{disk}, nil)
+		w.must(err)
+		r.LogKeys = recovery.LogKeys{Of: filepath.Join(disk, datadir.UsageDir), Out: out}
+		_, err = r.LogKeys.Load(true)
+		w.must(err)
+		done, err := r.Rehearse(w.ctx(), w.answerFiles(q))
+		if w.must(errors.Join(err, r.Close())); done.Restrictions != 1 {
+			t.Errorf("the rehearsal: %+v", done)
+		}
+		recovered, err := logkey.Load(out)
+		w.must(err)
+		if _, uses, err := readable(disk, recovered.Key()); err != nil || uses != 2 {
+			t.Errorf("the recovered key opens %d uses: %v", uses, err)
 		}
 	})
 }

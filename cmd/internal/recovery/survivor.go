@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -91,7 +90,7 @@ func (s *Survivor) begun(state *fsm.State) (err error) {
 		return err
 	}
 	master, _ := state.Master()
-	s.seed.Seals = logkey.PostQuantum(master.Backup) // the node deposits both secrets at its first start
+	s.seed.Seals = master.PostQuantum() // the node deposits both secrets at its first start
 	if err := s.unlock(); err != nil {
 		return err
 	}
