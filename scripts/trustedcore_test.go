@@ -106,6 +106,9 @@ var unguarded = map[symbol]exception{
 	{"vault/guard", "EncryptUnborn"}: {"encrypts with a key that is not in the catalog yet, and refuses any other", permits{
 		"vault/objects/objects.go": "one log entry carries a KMIP object and its key",
 	}},
+	{"hsm/pkcs11", "Import"}: {"opens the key that it has just imported, to prove the pair, and releases it unused", permits{
+		"vault/import.go": "spends an import key",
+	}},
 	{"hsm/soft", "RecoverWalletKey"}: {"returns a wallet's private key to a caller who has the master", permits{
 		"cmd/internal/recovery/wallets.go": "custodians recover wallets from a backup",
 	}},

@@ -116,7 +116,8 @@ part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" slice
   package=interop/tang pages="tang" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
   covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/integrations/tang"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" slice=27 \
-  package=interop/vault tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform" \
+  package=interop/vault \
+  tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform TestTerraformReadsBackWhatItWrote" \
   pages="vault-api move-from-vault" install="jq" covers="$transit vault/identity/oidc/"
 part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" slice=27 \
   package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens" covers="$transit vault/derived hsm/soft/derived"
