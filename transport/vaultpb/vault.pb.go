@@ -25951,8 +25951,12 @@ type CommitEntropyRequest struct {
 	Commitment      []byte                 `protobuf:"bytes,4,opt,name=commitment,proto3" json:"commitment,omitempty"`
 	Signature       []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	RosterSignature []byte                 `protobuf:"bytes,6,opt,name=roster_signature,json=rosterSignature,proto3" json:"roster_signature,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The custodian's post-quantum age recipient (age1pq…), and their signature over it. A new master key is post-quantum if every custodian
+	// sends one. A newcomer in a change of custodians sends only these, once the other shares are dealt.
+	Recipient          string `protobuf:"bytes,7,opt,name=recipient,proto3" json:"recipient,omitempty"`
+	RecipientSignature []byte `protobuf:"bytes,8,opt,name=recipient_signature,json=recipientSignature,proto3" json:"recipient_signature,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CommitEntropyRequest) Reset() {
@@ -26023,6 +26027,20 @@ func (x *CommitEntropyRequest) GetSignature() []byte {
 func (x *CommitEntropyRequest) GetRosterSignature() []byte {
 	if x != nil {
 		return x.RosterSignature
+	}
+	return nil
+}
+
+func (x *CommitEntropyRequest) GetRecipient() string {
+	if x != nil {
+		return x.Recipient
+	}
+	return ""
+}
+
+func (x *CommitEntropyRequest) GetRecipientSignature() []byte {
+	if x != nil {
+		return x.RecipientSignature
 	}
 	return nil
 }
@@ -27381,6 +27399,7 @@ type EntropyCommitment struct {
 	Commitment    []byte                 `protobuf:"bytes,2,opt,name=commitment,proto3" json:"commitment,omitempty"`
 	Revealed      bool                   `protobuf:"varint,3,opt,name=revealed,proto3" json:"revealed,omitempty"`
 	Acknowledged  bool                   `protobuf:"varint,4,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
+	Recipient     string                 `protobuf:"bytes,5,opt,name=recipient,proto3" json:"recipient,omitempty"` // the custodian's post-quantum age recipient, if they have sent one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -27441,6 +27460,13 @@ func (x *EntropyCommitment) GetAcknowledged() bool {
 		return x.Acknowledged
 	}
 	return false
+}
+
+func (x *EntropyCommitment) GetRecipient() string {
+	if x != nil {
+		return x.Recipient
+	}
+	return ""
 }
 
 type Deal struct {
@@ -27968,6 +27994,7 @@ type GetRostersReply struct {
 	Index     uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	// The current members with their current exchange keys. A roster node gets no share unless both its name and its key are in this list.
 	Members       []*RosterNode `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	HybridKeys    []*HybridKey  `protobuf:"bytes,6,rep,name=hybrid_keys,json=hybridKeys,proto3" json:"hybrid_keys,omitempty"` // of the members that have published one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -28037,6 +28064,74 @@ func (x *GetRostersReply) GetMembers() []*RosterNode {
 	return nil
 }
 
+func (x *GetRostersReply) GetHybridKeys() []*HybridKey {
+	if x != nil {
+		return x.HybridKeys
+	}
+	return nil
+}
+
+// HybridKey is the ML-KEM-768 key that is combined with a node's exchange key, for the shares of a post-quantum master key.
+type HybridKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"` // by the node's identity key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HybridKey) Reset() {
+	*x = HybridKey{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HybridKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HybridKey) ProtoMessage() {}
+
+func (x *HybridKey) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
+func (*HybridKey) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+}
+
+func (x *HybridKey) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *HybridKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *HybridKey) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 type GetViewsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         []byte                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"` // 32 random bytes, for this call only
@@ -28046,7 +28141,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28058,7 +28153,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28071,7 +28166,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -28092,7 +28187,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28104,7 +28199,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28117,7 +28212,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -28153,7 +28248,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28165,7 +28260,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28178,7 +28273,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *SealMode) GetNode() string {
@@ -28217,7 +28312,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28229,7 +28324,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28242,7 +28337,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *NodeView) GetNode() string {
@@ -28297,7 +28392,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28309,7 +28404,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28322,7 +28417,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -28340,20 +28435,22 @@ func (x *ViewMember) GetLeaving() bool {
 }
 
 type Master struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Commitments   [][]byte               `protobuf:"bytes,3,rep,name=commitments,proto3" json:"commitments,omitempty"`
-	Rotation      *Rotation              `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"` // absent for the first master key
-	Drills        []*CustodianDrill      `protobuf:"bytes,5,rep,name=drills,proto3" json:"drills,omitempty"`
-	DealtAt       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=dealt_at,json=dealtAt,proto3" json:"dealt_at,omitempty"` // when the shares took effect
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Generation       uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Threshold        uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	Commitments      [][]byte               `protobuf:"bytes,3,rep,name=commitments,proto3" json:"commitments,omitempty"`
+	Rotation         *Rotation              `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"` // absent for the first master key
+	Drills           []*CustodianDrill      `protobuf:"bytes,5,rep,name=drills,proto3" json:"drills,omitempty"`
+	DealtAt          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=dealt_at,json=dealtAt,proto3" json:"dealt_at,omitempty"`                              // when the shares took effect
+	PostQuantum      bool                   `protobuf:"varint,7,opt,name=post_quantum,json=postQuantum,proto3" json:"post_quantum,omitempty"`                 // no discrete logarithm reveals it
+	PostQuantumSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=post_quantum_since,json=postQuantumSince,proto3" json:"post_quantum_since,omitempty"` // when the first such master key took effect
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28365,7 +28462,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28378,7 +28475,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -28419,6 +28516,20 @@ func (x *Master) GetDrills() []*CustodianDrill {
 func (x *Master) GetDealtAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.DealtAt
+	}
+	return nil
+}
+
+func (x *Master) GetPostQuantum() bool {
+	if x != nil {
+		return x.PostQuantum
+	}
+	return false
+}
+
+func (x *Master) GetPostQuantumSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PostQuantumSince
 	}
 	return nil
 }
@@ -30849,7 +30960,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"custodians\x18\x03 \x03(\v2\x1c.conclave.vault.v1.CustodianR\n" +
 	"custodians\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1c\n" +
-	"\texception\x18\x05 \x01(\tR\texception\"\xd8\x01\n" +
+	"\texception\x18\x05 \x01(\tR\texception\"\xa7\x02\n" +
 	"\x14CommitEntropyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1a\n" +
@@ -30859,7 +30970,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"commitment\x18\x04 \x01(\fR\n" +
 	"commitment\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12)\n" +
-	"\x10roster_signature\x18\x06 \x01(\fR\x0frosterSignature\"\x86\x01\n" +
+	"\x10roster_signature\x18\x06 \x01(\fR\x0frosterSignature\x12\x1c\n" +
+	"\trecipient\x18\a \x01(\tR\trecipient\x12/\n" +
+	"\x13recipient_signature\x18\b \x01(\fR\x12recipientSignature\"\x86\x01\n" +
 	"\x14RevealEntropyRequest\x12\x1a\n" +
 	"\bceremony\x18\x01 \x01(\tR\bceremony\x12\x1c\n" +
 	"\tcustodian\x18\x02 \x01(\tR\tcustodian\x12\x16\n" +
@@ -30976,14 +31089,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x10\n" +
 	"\x03who\x18\x03 \x01(\tR\x03who\x12\x16\n" +
 	"\x06action\x18\x04 \x01(\tR\x06action\x12\x16\n" +
-	"\x06detail\x18\x05 \x01(\tR\x06detail\"\x91\x01\n" +
+	"\x06detail\x18\x05 \x01(\tR\x06detail\"\xaf\x01\n" +
 	"\x11EntropyCommitment\x12\x1c\n" +
 	"\tcustodian\x18\x01 \x01(\tR\tcustodian\x12\x1e\n" +
 	"\n" +
 	"commitment\x18\x02 \x01(\fR\n" +
 	"commitment\x12\x1a\n" +
 	"\brevealed\x18\x03 \x01(\bR\brevealed\x12\"\n" +
-	"\facknowledged\x18\x04 \x01(\bR\facknowledged\"\xce\x01\n" +
+	"\facknowledged\x18\x04 \x01(\bR\facknowledged\x12\x1c\n" +
+	"\trecipient\x18\x05 \x01(\tR\trecipient\"\xce\x01\n" +
 	"\x04Deal\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -31022,14 +31136,20 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06seated\x18\x02 \x01(\bR\x06seated\x12\x16\n" +
 	"\x06closed\x18\x03 \x01(\bR\x06closed\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\"\x13\n" +
-	"\x11GetRostersRequest\"\xe7\x01\n" +
+	"\x11GetRostersRequest\"\xa6\x02\n" +
 	"\x0fGetRostersReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x123\n" +
 	"\arosters\x18\x02 \x03(\v2\x19.conclave.vault.v1.RosterR\arosters\x121\n" +
 	"\x06master\x18\x03 \x01(\v2\x19.conclave.vault.v1.MasterR\x06master\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x127\n" +
-	"\amembers\x18\x05 \x03(\v2\x1d.conclave.vault.v1.RosterNodeR\amembers\"'\n" +
+	"\amembers\x18\x05 \x03(\v2\x1d.conclave.vault.v1.RosterNodeR\amembers\x12=\n" +
+	"\vhybrid_keys\x18\x06 \x03(\v2\x1c.conclave.vault.v1.HybridKeyR\n" +
+	"hybridKeys\"O\n" +
+	"\tHybridKey\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1c\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\"'\n" +
 	"\x0fGetViewsRequest\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\"\x94\x01\n" +
 	"\rGetViewsReply\x121\n" +
@@ -31051,7 +31171,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"ViewMember\x121\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.conclave.vault.v1.RosterNodeR\x04node\x12\x18\n" +
-	"\aleaving\x18\x02 \x01(\bR\aleaving\"\x93\x02\n" +
+	"\aleaving\x18\x02 \x01(\bR\aleaving\"\x80\x03\n" +
 	"\x06Master\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -31060,7 +31180,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vcommitments\x18\x03 \x03(\fR\vcommitments\x127\n" +
 	"\brotation\x18\x04 \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x129\n" +
 	"\x06drills\x18\x05 \x03(\v2!.conclave.vault.v1.CustodianDrillR\x06drills\x125\n" +
-	"\bdealt_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\adealtAt*\xf3\x01\n" +
+	"\bdealt_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\adealtAt\x12!\n" +
+	"\fpost_quantum\x18\a \x01(\bR\vpostQuantum\x12H\n" +
+	"\x12post_quantum_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x10postQuantumSince*\xf3\x01\n" +
 	"\tKeyAction\x12\x1a\n" +
 	"\x16KEY_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KEY_ACTION_SUSPEND\x10\x01\x12\x15\n" +
@@ -31290,7 +31412,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 364)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 365)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -31645,60 +31767,61 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*OfferCardReply)(nil),              // 350: conclave.vault.v1.OfferCardReply
 	(*GetRostersRequest)(nil),           // 351: conclave.vault.v1.GetRostersRequest
 	(*GetRostersReply)(nil),             // 352: conclave.vault.v1.GetRostersReply
-	(*GetViewsRequest)(nil),             // 353: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 354: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 355: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 356: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 357: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 358: conclave.vault.v1.Master
-	nil,                                 // 359: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 360: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 361: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 362: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 363: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 364: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 365: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 366: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 367: google.protobuf.Duration
+	(*HybridKey)(nil),                   // 353: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 354: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 355: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 356: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 357: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 358: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 359: conclave.vault.v1.Master
+	nil,                                 // 360: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 361: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 362: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 363: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 364: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 365: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 366: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 367: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 368: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	366, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	367, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	366, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	367, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	366, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	367, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	367, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	368, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	48,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	366, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	366, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	366, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	366, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	366, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	367, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	367, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	367, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	366, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	48,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	366, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	366, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	367, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	367, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	366, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	366, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	366, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	367, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	367, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	367, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	367, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	368, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	368, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -31707,63 +31830,63 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	366, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	367, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	367, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	368, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	366, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	367, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	367, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	368, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	60,  // 51: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	48,  // 52: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	359, // 53: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	360, // 53: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	48,  // 54: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	47,  // 55: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 56: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	366, // 57: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	367, // 57: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	49,  // 58: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	71,  // 59: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	41,  // 60: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	51,  // 61: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	366, // 62: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	367, // 63: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	366, // 64: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	367, // 62: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	368, // 63: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	367, // 64: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	17,  // 65: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
 	9,   // 66: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
-	366, // 67: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	366, // 68: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	366, // 69: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	366, // 70: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	366, // 71: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	366, // 72: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	366, // 73: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	366, // 74: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	366, // 75: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	367, // 67: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	367, // 68: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	367, // 69: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	367, // 70: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	367, // 71: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	367, // 72: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	367, // 73: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	367, // 74: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	367, // 75: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	56,  // 76: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	366, // 77: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	366, // 78: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	366, // 79: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	366, // 80: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	367, // 81: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	367, // 77: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	367, // 78: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	367, // 79: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	367, // 80: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	368, // 81: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	50,  // 82: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	52,  // 83: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	366, // 84: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	366, // 85: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	367, // 84: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	367, // 85: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	50,  // 86: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	366, // 87: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	366, // 88: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	367, // 87: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	367, // 88: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	57,  // 89: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	366, // 90: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	367, // 91: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	367, // 92: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	367, // 93: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	367, // 90: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	368, // 91: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	368, // 92: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	368, // 93: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	59,  // 94: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	367, // 95: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	368, // 95: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	60,  // 96: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	367, // 97: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	366, // 98: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	367, // 99: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	367, // 100: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	367, // 101: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	368, // 97: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	367, // 98: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	368, // 99: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	368, // 100: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	368, // 101: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	58,  // 102: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	58,  // 103: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	58,  // 104: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -31772,7 +31895,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	70,  // 107: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	70,  // 108: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	72,  // 109: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	366, // 110: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	367, // 110: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	77,  // 111: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	78,  // 112: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	80,  // 113: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -31798,132 +31921,132 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	100, // 133: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	102, // 134: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	104, // 135: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	360, // 136: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	361, // 137: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	361, // 136: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	362, // 137: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	87,  // 138: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	362, // 139: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	363, // 139: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	87,  // 140: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	363, // 141: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	364, // 141: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	87,  // 142: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	364, // 143: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	365, // 143: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	87,  // 144: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	110, // 145: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	366, // 146: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	366, // 147: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	367, // 146: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	367, // 147: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
 	316, // 148: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
 	320, // 149: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	72,  // 150: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	107, // 151: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	367, // 152: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	367, // 153: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	367, // 154: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	366, // 155: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	368, // 152: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	368, // 153: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	368, // 154: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	367, // 155: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	108, // 156: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	366, // 157: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	367, // 157: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
 	112, // 158: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	367, // 159: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	366, // 160: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	368, // 159: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	367, // 160: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
 	111, // 161: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	367, // 162: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	366, // 163: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	367, // 164: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	366, // 165: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	366, // 166: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	368, // 162: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	367, // 163: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	368, // 164: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	367, // 165: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	367, // 166: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	119, // 167: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	366, // 168: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	367, // 168: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	121, // 169: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	120, // 170: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	367, // 171: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	366, // 172: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	367, // 173: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 171: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	367, // 172: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 173: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	139, // 174: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	366, // 175: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	367, // 175: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	139, // 176: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	367, // 177: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	367, // 178: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	368, // 177: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 178: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	138, // 179: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	138, // 180: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	366, // 181: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	366, // 182: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	366, // 183: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	367, // 184: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	366, // 185: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	366, // 186: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	366, // 187: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	367, // 188: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	367, // 181: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	367, // 182: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	367, // 183: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	368, // 184: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	367, // 185: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	367, // 186: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	367, // 187: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	368, // 188: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	141, // 189: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	202, // 190: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	366, // 191: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	367, // 191: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	140, // 192: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	140, // 193: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 194: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 195: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	367, // 196: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	366, // 197: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	366, // 198: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	366, // 199: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	368, // 196: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	367, // 197: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	367, // 198: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	367, // 199: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	152, // 200: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	152, // 201: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	366, // 202: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	367, // 202: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	152, // 203: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	156, // 204: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	367, // 205: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	368, // 205: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	163, // 206: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	366, // 207: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	365, // 208: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	367, // 207: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	366, // 208: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	168, // 209: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	366, // 210: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	367, // 210: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	153, // 211: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	66,  // 212: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	40,  // 213: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	177, // 214: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	60,  // 215: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	230, // 216: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	366, // 217: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	367, // 217: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	173, // 218: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	177, // 219: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	230, // 220: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	168, // 221: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
 	176, // 222: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	366, // 223: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	367, // 223: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	60,  // 224: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	181, // 225: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	186, // 226: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	186, // 227: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	366, // 228: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	367, // 228: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	187, // 229: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	188, // 230: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	366, // 231: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	366, // 232: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	367, // 231: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	367, // 232: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	189, // 233: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	366, // 234: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	367, // 234: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
 	190, // 235: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
 	189, // 236: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
 	201, // 237: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	366, // 238: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	367, // 238: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 239: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	367, // 240: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	366, // 241: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 240: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	367, // 241: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	138, // 242: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	209, // 243: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	366, // 244: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	366, // 245: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	367, // 244: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	367, // 245: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	138, // 246: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	366, // 247: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	367, // 247: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	224, // 248: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	221, // 249: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	366, // 250: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	366, // 251: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	367, // 250: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	367, // 251: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	224, // 252: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	221, // 253: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	366, // 254: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	367, // 254: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	227, // 255: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	366, // 256: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	366, // 257: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	367, // 256: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	367, // 257: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	231, // 258: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	230, // 259: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	366, // 260: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	366, // 261: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	367, // 260: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	367, // 261: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	234, // 262: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	221, // 263: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	221, // 264: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -31931,7 +32054,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	241, // 266: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	236, // 267: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	241, // 268: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	367, // 269: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	368, // 269: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
 	243, // 270: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
 	244, // 271: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
 	245, // 272: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
@@ -31949,429 +32072,431 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	242, // 284: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
 	264, // 285: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
 	266, // 286: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	367, // 287: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	368, // 287: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
 	267, // 288: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
 	268, // 289: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	366, // 290: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	367, // 290: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
 	272, // 291: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
 	272, // 292: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
 	251, // 293: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
 	277, // 294: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
 	280, // 295: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
 	221, // 296: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	366, // 297: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	367, // 297: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
 	279, // 298: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
 	278, // 299: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
 	278, // 300: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
 	279, // 301: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	366, // 302: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	367, // 302: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
 	282, // 303: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	283, // 304: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	366, // 305: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	366, // 306: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	367, // 305: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	367, // 306: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
 	2,   // 307: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	367, // 308: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	367, // 309: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	366, // 310: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	366, // 311: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	366, // 312: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	368, // 308: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	368, // 309: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	367, // 310: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	367, // 311: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	367, // 312: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
 	281, // 313: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
 	281, // 314: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
 	296, // 315: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
 	283, // 316: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
 	2,   // 317: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
 	2,   // 318: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	367, // 319: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	367, // 320: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	367, // 321: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	367, // 322: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	366, // 323: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	368, // 319: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	368, // 320: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	368, // 321: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	368, // 322: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	367, // 323: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
 	284, // 324: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	367, // 325: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	368, // 325: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
 	284, // 326: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
 	308, // 327: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
 	309, // 328: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
 	310, // 329: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	367, // 330: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	368, // 330: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
 	308, // 331: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	367, // 332: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 332: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
 	316, // 333: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	366, // 334: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	366, // 335: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	367, // 334: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	367, // 335: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
 	308, // 336: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	367, // 337: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 337: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
 	326, // 338: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
 	329, // 339: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
 	340, // 340: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
 	311, // 341: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	367, // 342: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 342: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
 	139, // 343: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
 	310, // 344: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
 	340, // 345: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
 	340, // 346: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	366, // 347: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	366, // 348: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	366, // 349: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	367, // 347: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	367, // 348: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	367, // 349: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
 	311, // 350: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
 	341, // 351: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
 	342, // 352: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
 	343, // 353: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
 	345, // 354: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
 	335, // 355: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	366, // 356: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	367, // 356: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
 	344, // 357: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	366, // 358: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	367, // 358: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
 	346, // 359: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
 	346, // 360: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
 	311, // 361: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	358, // 362: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	359, // 362: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
 	309, // 363: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	356, // 364: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	355, // 365: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	357, // 366: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	309, // 367: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	316, // 368: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	320, // 369: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	366, // 370: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	3,   // 371: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 372: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	44,  // 373: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 374: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 375: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 376: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 377: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 378: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	73,  // 379: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	53,  // 380: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	54,  // 381: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 382: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 383: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 384: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 385: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 386: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 387: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 388: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 389: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	61,  // 390: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	62,  // 391: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	64,  // 392: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	66,  // 393: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	67,  // 394: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	68,  // 395: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	80,  // 396: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	82,  // 397: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	84,  // 398: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	86,  // 399: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	88,  // 400: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	90,  // 401: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	94,  // 402: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	92,  // 403: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	99,  // 404: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	96,  // 405: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	97,  // 406: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	101, // 407: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	103, // 408: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	75,  // 409: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	75,  // 410: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 411: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 412: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 413: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 414: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 415: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 416: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 417: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 418: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 419: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 420: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 421: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 422: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 423: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	105, // 424: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	109, // 425: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	117, // 426: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	122, // 427: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	124, // 428: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	129, // 429: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	130, // 430: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	132, // 431: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	133, // 432: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	134, // 433: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	136, // 434: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	142, // 435: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	143, // 436: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	144, // 437: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	145, // 438: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	126, // 439: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	127, // 440: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	151, // 441: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	147, // 442: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	113, // 443: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	149, // 444: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	115, // 445: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	153, // 446: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	154, // 447: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	154, // 448: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	158, // 449: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	159, // 450: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	160, // 451: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	161, // 452: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	164, // 453: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	166, // 454: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	169, // 455: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	171, // 456: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	174, // 457: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	178, // 458: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	179, // 459: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	182, // 460: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	184, // 461: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	196, // 462: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	197, // 463: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	191, // 464: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	193, // 465: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	194, // 466: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	195, // 467: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	198, // 468: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	198, // 469: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	199, // 470: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	203, // 471: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	211, // 472: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	205, // 473: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	212, // 474: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	207, // 475: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	214, // 476: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	210, // 477: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	216, // 478: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	218, // 479: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	285, // 480: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	287, // 481: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	291, // 482: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	289, // 483: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	292, // 484: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	293, // 485: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	294, // 486: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	296, // 487: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	297, // 488: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	298, // 489: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	299, // 490: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	302, // 491: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	303, // 492: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	305, // 493: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	306, // 494: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	252, // 495: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	254, // 496: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	255, // 497: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	257, // 498: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	259, // 499: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	261, // 500: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	262, // 501: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	260, // 502: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	265, // 503: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	269, // 504: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	271, // 505: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	271, // 506: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	275, // 507: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	222, // 508: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	225, // 509: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	232, // 510: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	235, // 511: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	237, // 512: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	239, // 513: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	219, // 514: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	228, // 515: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	347, // 516: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	349, // 517: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	321, // 518: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	322, // 519: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	323, // 520: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	324, // 521: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	325, // 522: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	327, // 523: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	330, // 524: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	331, // 525: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	332, // 526: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	333, // 527: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	334, // 528: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	312, // 529: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	313, // 530: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	314, // 531: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	319, // 532: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	336, // 533: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	337, // 534: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	317, // 535: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	351, // 536: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	353, // 537: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	46,  // 538: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 539: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 540: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 541: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	223, // 542: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	46,  // 543: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 544: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 545: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	74,  // 546: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	46,  // 547: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	55,  // 548: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	46,  // 549: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 550: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 551: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	46,  // 552: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 553: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 554: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 555: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	55,  // 556: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	63,  // 557: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	63,  // 558: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	65,  // 559: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	63,  // 560: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	55,  // 561: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	69,  // 562: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	81,  // 563: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	83,  // 564: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	85,  // 565: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	83,  // 566: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	89,  // 567: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	91,  // 568: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	95,  // 569: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	93,  // 570: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	100, // 571: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	98,  // 572: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	98,  // 573: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	102, // 574: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	104, // 575: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	76,  // 576: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	76,  // 577: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 578: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 579: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 580: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 581: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 582: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 583: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 584: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 585: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 586: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 587: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 588: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 589: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 590: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	106, // 591: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	55,  // 592: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	118, // 593: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	123, // 594: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	125, // 595: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	55,  // 596: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	131, // 597: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	135, // 598: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	135, // 599: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	135, // 600: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	137, // 601: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	55,  // 602: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	55,  // 603: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	55,  // 604: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	146, // 605: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	128, // 606: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	128, // 607: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	55,  // 608: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	148, // 609: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	114, // 610: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	150, // 611: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	116, // 612: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	155, // 613: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	155, // 614: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	157, // 615: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	55,  // 616: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	55,  // 617: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	55,  // 618: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	162, // 619: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	165, // 620: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	167, // 621: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	170, // 622: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	172, // 623: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	175, // 624: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	55,  // 625: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	180, // 626: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	183, // 627: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	185, // 628: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	185, // 629: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	185, // 630: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	192, // 631: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	55,  // 632: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	55,  // 633: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	55,  // 634: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	55,  // 635: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	55,  // 636: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	200, // 637: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	204, // 638: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	213, // 639: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	206, // 640: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	213, // 641: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	208, // 642: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	215, // 643: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	55,  // 644: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	217, // 645: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	55,  // 646: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	286, // 647: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	288, // 648: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	286, // 649: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	290, // 650: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	286, // 651: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	286, // 652: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	295, // 653: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	301, // 654: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	301, // 655: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	301, // 656: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	300, // 657: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	301, // 658: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	304, // 659: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	301, // 660: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	307, // 661: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	253, // 662: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	253, // 663: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	256, // 664: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	258, // 665: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	253, // 666: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	263, // 667: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	263, // 668: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	253, // 669: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	253, // 670: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	270, // 671: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	273, // 672: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	274, // 673: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	276, // 674: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	223, // 675: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	226, // 676: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	233, // 677: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	236, // 678: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	238, // 679: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	240, // 680: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	220, // 681: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	229, // 682: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	348, // 683: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	350, // 684: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	339, // 685: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 686: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 687: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 688: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 689: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	328, // 690: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	339, // 691: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 692: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 693: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 694: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 695: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 696: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 697: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	315, // 698: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	352, // 699: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	339, // 700: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	338, // 701: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	318, // 702: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	352, // 703: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	354, // 704: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	538, // [538:705] is the sub-list for method output_type
-	371, // [371:538] is the sub-list for method input_type
-	371, // [371:371] is the sub-list for extension type_name
-	371, // [371:371] is the sub-list for extension extendee
-	0,   // [0:371] is the sub-list for field type_name
+	353, // 364: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	357, // 365: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	356, // 366: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	358, // 367: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	309, // 368: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	316, // 369: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	320, // 370: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	367, // 371: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	367, // 372: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 373: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 374: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	44,  // 375: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 376: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 377: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 378: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 379: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 380: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	73,  // 381: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	53,  // 382: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	54,  // 383: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 384: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 385: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 386: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 387: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 388: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 389: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 390: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 391: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	61,  // 392: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	62,  // 393: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	64,  // 394: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	66,  // 395: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	67,  // 396: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	68,  // 397: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	80,  // 398: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	82,  // 399: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	84,  // 400: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	86,  // 401: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	88,  // 402: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	90,  // 403: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	94,  // 404: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	92,  // 405: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	99,  // 406: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	96,  // 407: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	97,  // 408: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	101, // 409: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	103, // 410: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	75,  // 411: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	75,  // 412: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 413: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 414: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 415: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 416: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 417: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 418: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 419: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 420: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 421: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 422: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 423: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 424: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 425: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	105, // 426: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	109, // 427: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	117, // 428: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	122, // 429: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	124, // 430: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	129, // 431: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	130, // 432: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	132, // 433: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	133, // 434: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	134, // 435: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	136, // 436: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	142, // 437: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	143, // 438: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	144, // 439: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	145, // 440: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	126, // 441: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	127, // 442: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	151, // 443: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	147, // 444: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	113, // 445: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	149, // 446: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	115, // 447: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	153, // 448: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	154, // 449: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	154, // 450: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	158, // 451: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	159, // 452: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	160, // 453: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	161, // 454: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	164, // 455: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	166, // 456: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	169, // 457: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	171, // 458: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	174, // 459: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	178, // 460: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	179, // 461: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	182, // 462: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	184, // 463: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	196, // 464: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	197, // 465: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	191, // 466: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	193, // 467: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	194, // 468: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	195, // 469: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	198, // 470: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	198, // 471: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	199, // 472: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	203, // 473: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	211, // 474: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	205, // 475: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	212, // 476: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	207, // 477: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	214, // 478: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	210, // 479: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	216, // 480: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	218, // 481: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	285, // 482: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	287, // 483: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	291, // 484: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	289, // 485: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	292, // 486: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	293, // 487: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	294, // 488: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	296, // 489: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	297, // 490: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	298, // 491: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	299, // 492: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	302, // 493: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	303, // 494: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	305, // 495: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	306, // 496: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	252, // 497: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	254, // 498: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	255, // 499: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	257, // 500: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	259, // 501: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	261, // 502: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	262, // 503: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	260, // 504: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	265, // 505: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	269, // 506: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	271, // 507: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	271, // 508: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	275, // 509: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	222, // 510: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	225, // 511: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	232, // 512: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	235, // 513: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	237, // 514: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	239, // 515: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	219, // 516: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	228, // 517: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	347, // 518: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	349, // 519: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	321, // 520: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	322, // 521: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	323, // 522: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	324, // 523: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	325, // 524: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	327, // 525: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	330, // 526: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	331, // 527: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	332, // 528: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	333, // 529: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	334, // 530: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	312, // 531: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	313, // 532: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	314, // 533: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	319, // 534: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	336, // 535: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	337, // 536: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	317, // 537: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	351, // 538: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	354, // 539: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	46,  // 540: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 541: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 542: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 543: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	223, // 544: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	46,  // 545: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 546: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 547: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	74,  // 548: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	46,  // 549: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	55,  // 550: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	46,  // 551: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 552: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 553: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	46,  // 554: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 555: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 556: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 557: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	55,  // 558: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	63,  // 559: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	63,  // 560: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	65,  // 561: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	63,  // 562: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	55,  // 563: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	69,  // 564: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	81,  // 565: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	83,  // 566: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	85,  // 567: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	83,  // 568: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	89,  // 569: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	91,  // 570: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	95,  // 571: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	93,  // 572: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	100, // 573: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	98,  // 574: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	98,  // 575: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	102, // 576: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	104, // 577: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	76,  // 578: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	76,  // 579: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 580: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 581: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 582: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 583: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 584: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 585: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 586: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 587: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 588: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 589: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 590: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 591: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 592: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	106, // 593: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	55,  // 594: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	118, // 595: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	123, // 596: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	125, // 597: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	55,  // 598: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	131, // 599: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	135, // 600: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 601: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	135, // 602: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	137, // 603: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	55,  // 604: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 605: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	55,  // 606: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	146, // 607: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	128, // 608: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	128, // 609: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	55,  // 610: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	148, // 611: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	114, // 612: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	150, // 613: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	116, // 614: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	155, // 615: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	155, // 616: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	157, // 617: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	55,  // 618: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 619: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	55,  // 620: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	162, // 621: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	165, // 622: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	167, // 623: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	170, // 624: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	172, // 625: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	175, // 626: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	55,  // 627: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	180, // 628: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	183, // 629: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	185, // 630: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 631: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	185, // 632: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	192, // 633: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	55,  // 634: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	55,  // 635: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	55,  // 636: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	55,  // 637: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	55,  // 638: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	200, // 639: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	204, // 640: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	213, // 641: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	206, // 642: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	213, // 643: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	208, // 644: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	215, // 645: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	55,  // 646: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	217, // 647: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	55,  // 648: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	286, // 649: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	288, // 650: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	286, // 651: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	290, // 652: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	286, // 653: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	286, // 654: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	295, // 655: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	301, // 656: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	301, // 657: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	301, // 658: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	300, // 659: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	301, // 660: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	304, // 661: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	301, // 662: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	307, // 663: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	253, // 664: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 665: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	256, // 666: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	258, // 667: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	253, // 668: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	263, // 669: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	263, // 670: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	253, // 671: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	253, // 672: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	270, // 673: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	273, // 674: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	274, // 675: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	276, // 676: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	223, // 677: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	226, // 678: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	233, // 679: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	236, // 680: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	238, // 681: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	240, // 682: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	220, // 683: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	229, // 684: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	348, // 685: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	350, // 686: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	339, // 687: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 688: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 689: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 690: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 691: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	328, // 692: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	339, // 693: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 694: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 695: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 696: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 697: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 698: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 699: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	315, // 700: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	352, // 701: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	339, // 702: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	338, // 703: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	318, // 704: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	352, // 705: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	355, // 706: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	540, // [540:707] is the sub-list for method output_type
+	373, // [373:540] is the sub-list for method input_type
+	373, // [373:373] is the sub-list for extension type_name
+	373, // [373:373] is the sub-list for extension extendee
+	0,   // [0:373] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -32425,7 +32550,7 @@ func file_transport_vaultpb_vault_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   364,
+			NumMessages:   365,
 			NumExtensions: 0,
 			NumServices:   12,
 		},
