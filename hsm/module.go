@@ -19,6 +19,16 @@ func goModule(version string, on bool) string {
 	return "Go Cryptographic Module " + version + ", FIPS mode off"
 }
 
+// OutsideGoModule lists the cryptography that this program computes with other code than its GoModule; empty if it has no such module.
+// Version 1.0.0 has AES, GCM, SHA-2, SHA-3, HMAC, HKDF, RSA, ECDSA and ECDH on the NIST curves, Ed25519 and ML-KEM. The text is short
+// because nodes report it with their devices. docs/guides/reports.md says where each item is used.
+func OutsideGoModule() string {
+	if GoModule() == "" {
+		return ""
+	}
+	return "secret sharing, HPKE and its hybrid KEMs, age, ChaCha20-Poly1305, key wrap, Argon2, scrypt, X25519, ML-DSA, secp256k1, Keccak"
+}
+
 // outsideGoModule are the algorithms that the soft token computes with other code, in every build.
 var outsideGoModule = map[Algorithm]string{
 	ECDSASecp256k1: "yawning/secp256k1-voi", BIP32Secp256k1: "yawning/secp256k1-voi", ECDHX25519: "Go's X25519",

@@ -27,8 +27,10 @@ start() {
 
 module='Go Cryptographic Module v1.0.0, FIPS mode'
 says "$module on" version
+says "secret sharing, HPKE" version --field outside_fips_module
 start
-says "$module on" status -o wide
+says "$module on; outside that module: secret sharing" status -o wide
+says true status --field master_post_quantum
 conclave ceremony minutes --out genesis >/dev/null
 grep -q "$module on" genesis.html || die "the minutes do not name the module"
 echo hello >message
@@ -39,6 +41,17 @@ done
 conclave key create aes --algorithm aes-256-gcm >/dev/null
 conclave encrypt aes message --out sealed
 says hello decrypt aes sealed
+
+# The hybrid encryption of shares and backups runs on the frozen module too.
+conclave backup save first.backup >/dev/null
+custodians=()
+for name in alice bob carol; do custodians+=(--identity "cluster/dev-secrets/$name.custodian"); done
+conclave ceremony rotate-master --batch --reason test "${custodians[@]}" >/dev/null
+conclave ceremony retire-master --backup second.backup >/dev/null
+conclave backup verify second.backup "${custodians[@]:0:2}" >/dev/null
+says 2 status --field master_generation
+says hello decrypt aes sealed
+says "outside that module: secret sharing" report inventory --field nodes.n1
 
 # A version keeps its maker when the nodes change.
 stop

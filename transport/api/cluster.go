@@ -34,6 +34,7 @@ func (s clusterServer) Status(ctx context.Context, _ *vaultpb.StatusRequest) (*v
 			Epoch: st.Cluster.Epoch, HeldSince: stamp(held), Rotation: rotationToPB(st.Rotation), DrillsOverdue: each(st.Drills, drillToPB),
 			MasterExposure: st.Exposure, Wallets: uint64(st.Wallets), Alerts: s.alerts(ctx, c, st),
 			RosterGone: each(st.Gone, nodeName), Cluster: st.Cluster.ID, Leader: string(st.Leader), Nodes: each(st.Nodes, nodeStatusToPB), Node: string(st.Node), Dev: st.Cluster.Dev,
+			MasterPostQuantum: st.PostQuantum, MasterPostQuantumSince: stamp(st.PostQuantumSince),
 			MasterGeneration: st.Generation, RosterVersion: st.Roster, LogSize: st.LogSize, Index: st.Index,
 			FeatureLevel: st.Cluster.FeatureLevel, AdministratorsUntil: stamp(st.AdministratorsUntil), Leaderless: st.Leaderless,
 			LeaseLength: period(st.Lease), RevocationWait: period(st.Wait), RevocationWaitLow: period(st.LowWait),

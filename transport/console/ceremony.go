@@ -34,6 +34,7 @@ type roomView struct {
 	Words    []string
 	Sealed   bool // some node waits for shares
 	Rotation []string
+	Master   string // whether it is post-quantum
 	Open     []held
 	Past     []held
 }
@@ -101,6 +102,7 @@ func ceremonyPage(v *visit) error {
 		view.Words = wordsOf(view.Roster)
 	}
 	view.Rotation = advice.RotationWarnings(view.Status)
+	view.Master = advice.MasterKey(view.Status)
 	view.Sealed = sealedIn(view.Status)
 	for _, c := range slices.Backward(list.GetCeremonies()) {
 		if h := view.heldOf(c); h.Expected != "" {

@@ -277,7 +277,7 @@ func TestLookingLeavesNoRefusals(t *testing.T) {
 	pages := map[fsm.Role][]string{
 		fsm.RoleUser:          {"!others", "to those who oversee", "This page is for", "This page is for"},
 		fsm.RoleAuditor:       {"others", "kim through label users", "This page is for", "has checked"},
-		fsm.RoleAdministrator: {"others", "Suspend…", "The roster in force", "has checked"},
+		fsm.RoleAdministrator: {"others", "Suspend…", "The master key is post-quantum", "has checked"},
 	}
 	for _, role := range []fsm.Role{fsm.RoleUser, fsm.RoleAuditor, fsm.RoleAdministrator} { // the auditor sees the user's right once she has a certificate
 		sees := pages[role]

@@ -89,6 +89,7 @@ func brief(answer any, o Object) Object {
 		for _, name := range strings.Fields("node master_generation roster_version log_size feature_level keys_left destroyed_keys names_left roster_gone held_since needed_datacenters unsealed_datacenter may_decrypt") {
 			hidden[name] = true
 		}
+		o = o.Without("master_post_quantum", "master_post_quantum_since").With("master_key", advice.MasterKey(answer))
 		o = o.With("release", advice.Releases(answer.GetNodes())) // a column would make the table wider than a terminal
 		o = withNetwork(o.With("seal", advice.SealModes(answer.GetNodes())), answer)
 	case *vaultpb.ImportKeyReply: // it is in the file, or follows

@@ -16,7 +16,7 @@ func Build() Object {
 		{"version", version.String()}, {"commit", version.Commit()}, {"modified", false},
 		{"go", runtime.Version()}, {"platform", runtime.GOOS + "/" + runtime.GOARCH}, {"cgo", false},
 		{"formats", fmt.Sprintf("up to feature level %d; opens or migrates the data of earlier releases", fsm.FeatureLevel)},
-		{"fips_module", hsm.GoModule()},
+		{"fips_module", hsm.GoModule()}, {"outside_fips_module", hsm.OutsideGoModule()},
 	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

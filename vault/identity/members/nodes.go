@@ -100,7 +100,7 @@ func Device(t hsm.Token) fsm.Device {
 	info := t.Info()
 	d := fsm.Device{HSM: line(info.Model, maxModel), Library: line(info.Library, maxDeviceText), HardwareSafe: info.HardwareSafe}
 	if module := hsm.GoModule(); module != "" { // beside a device too: TLS, the logs and the shares are the program's work
-		module = "; program built with " + module
+		module = "; program built with " + module + "; outside that module: " + hsm.OutsideGoModule()
 		d.Library = line(d.Library, maxDeviceText-len(module)) + module
 	}
 	for _, c := range t.Capabilities() {

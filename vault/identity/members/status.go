@@ -173,6 +173,10 @@ type Status struct {
 	Lease, Wait, LowWait time.Duration
 	// Alerts are those of all nodes that the caller may see.
 	Alerts []alert.Alert
+
+	// Of the master key: see fsm.Master.
+	PostQuantum      bool
+	PostQuantumSince fsm.Time
 }
 
 // Status asks every node. It is there to say why there is no quorum, so it needs none.
@@ -190,6 +194,8 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 	if s.HeldSince().IsZero() {
 		st.Cluster.Hold = nil // the last held key was released
 	}
+	master, _ := s.Master()
+	st.PostQuantum, st.PostQuantumSince = master.PostQuantum(), master.PostQuantumSince
 	st.Wallets = s.Wallets().Count()
 	st.Keys.Living -= len(s.Keys(fsm.OwnKeys, "", control.MaxPage))
 	st.Rotation = seal.ProgressOf(s)

@@ -286,6 +286,11 @@ func (a *audit) custodians() {
 	})
 	a.finds(f, "split-knowledge threshold=2", NotMet, "a copy got it")
 	a.finds(f, "custodians-drilled", NotMet, "carol")
+
+	f.status.MasterExposure = ""
+	a.finds(f, "split-knowledge threshold=2", Met, "the master key is post-quantum")
+	f.status.MasterPostQuantum = false
+	a.finds(f, "split-knowledge threshold=2", Met, "not post-quantum; run: conclave ceremony rotate-master")
 }
 
 // hardware has the nodes say that they have devices and places of their own, and one that it has another history.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -26,6 +27,10 @@ func (f *facts) custodians(t *tally) (fsm.Roster, bool) {
 func splitKnowledge(f *facts, a arguments, t *tally) {
 	if r, ok := f.custodians(t); ok && int(r.Threshold) < a.number("threshold") {
 		t.problem("the threshold is %d", r.Threshold)
+	}
+	// No profile demands a post-quantum master key, so this is evidence and does not change the verdict.
+	if master := advice.MasterKey(f.status); t.seen != "" && master != "" {
+		t.seen += "; the master key is " + master
 	}
 	if exposure := f.status.GetMasterExposure(); exposure != "" {
 		t.problem("%s", exposure)

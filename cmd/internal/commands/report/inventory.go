@@ -56,6 +56,8 @@ type item struct {
 	Kind      string `json:"kind"`
 	Held      bool   `json:"held"`       // since a restore or recovery, whatever its State is
 	LimitHeld bool   `json:"limit_held"` // likewise its usage limit
+
+	QuantumExposure []exposure `json:"quantum_exposure"` // of the versions that are not destroyed
 }
 
 type version struct {
@@ -65,6 +67,8 @@ type version struct {
 	MadeBy   string     `json:"made_by"`
 	LastUsed *time.Time `json:"last_used"`
 	Exported *time.Time `json:"exported"`
+
+	QuantumExposure []exposure `json:"quantum_exposure"`
 }
 
 // dueDate is something that happens to a key, or should have.
@@ -91,28 +95,39 @@ func inventoryCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "inventory", Short: "List keys with owner, strength, age, last use, dates and what depends on them", Args: cobra.NoArgs,
 		Long: `List the keys that you may read, followed by what the report could not cover. -o wide, --csv and -o json include many more
-fields than the table.
+fields than the table. --cyclonedx prints a cryptographic bill of materials, which marks the keys that a quantum computer could break.
 
 The last use refers to the private or secret key. The users of a key are taken from the nodes' usage logs. See conclave help reports.`,
-		Example: "  conclave report inventory --due 30d\n  conclave report inventory --algorithm rsa-2048\n  conclave report inventory --csv > keys.csv",
+		Example: "  conclave report inventory --due 30d\n  conclave report inventory --algorithm rsa-2048\n" +
+			"  conclave report inventory --csv > keys.csv\n  conclave report inventory --cyclonedx > keys.cdx.json",
 	}
 	s, load := newSurvey(env, c), StrengthsFlag(c)
 	out := cli.NewListing(env, c, "name algorithm status owner created last_used due due_what used_by kind",
 		"name id algorithm bits status quantum_safe deprecated_after disallowed_after class state owner created age_days last_used "+
-			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out kind held limit_held")
+			"certainty used_by due due_what made_by purpose labels links users grants tokens own_use handed_out kind held limit_held "+
+			"quantum_exposure")
+	bill := c.Flags().Bool("cyclonedx", false, "print a cryptographic bill of materials (CBOM) as CycloneDX 1.6 JSON")
 	var within time.Duration
 	cli.SpanFlag(c, &within, "due",
 		"only keys with a date that has passed or falls within this period: rotation, end of a usage period, CA certificate expiry, "+
 			"destruction, or a deadline for the algorithm")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *bill && (out.CSV() || env.Flags.Output == cli.FormatYAML || env.Flags.Field != "") {
+			return badArgument("--cyclonedx cannot be combined with --csv, -o yaml or --field", "")
+		}
 		table, err := load()
 		if err != nil {
 			return err
 		}
+		wanted := func(it item) bool {
+			return !c.Flags().Changed("due") || it.Due != nil && !it.Due.After(s.At.Add(within))
+		}
+		s.keysOnly = *bill
 		return s.run(cmd.Context(), env, func() error {
-			return s.inventory(cmd.Context(), table, out, func(it item) bool {
-				return !c.Flags().Changed("due") || it.Due != nil && !it.Due.After(s.At.Add(within))
-			})
+			if *bill {
+				return s.cycloneDX(cmd.Context(), env, table, wanted)
+			}
+			return s.inventory(cmd.Context(), table, out, wanted)
 		})
 	}
 	return c
@@ -127,13 +142,14 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 	for _, n := range nodes.GetItems() {
 		devices[n.GetId()] = n.GetHsm() + "; " + n.GetHsmLibrary()
 	}
-	listed, vulnerable, statuses := 0, 0, map[Status]int{}
+	listed, vulnerable, exposed, statuses := 0, 0, 0, map[Status]int{}
 	err = s.eachPage(ctx, func(keys []*vaultpb.Key) error {
 		var page []item
 		for _, k := range keys {
 			if it := s.item(k, table); wanted(it) {
 				page = append(page, it)
 				statuses[it.Status]++
+				exposed += min(len(it.QuantumExposure), 1)
 				if !it.QuantumSafe {
 					vulnerable++
 				}
@@ -153,8 +169,10 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 		Statuses  map[Status]int    `json:"statuses"`
 		Strengths judgedBy          `json:"strengths"`
 		Nodes     map[string]string `json:"nodes"` // their devices and modules today
-	}{s.basis, statuses, table.named(), devices},
-		s.notes(fmt.Sprintf("keys: %d; not acceptable today: %d; not quantum-safe: %d (by the table %q of %s)", listed, listed-statuses[Acceptable], vulnerable, table.Title, table.Checked)))
+		Master    master            `json:"master"`
+	}{s.basis, statuses, table.named(), devices, s.master},
+		s.notes(fmt.Sprintf("keys: %d; not acceptable today: %d; not quantum-safe: %d (by the table %q of %s)",
+			listed, listed-statuses[Acceptable], vulnerable, table.Title, table.Checked), s.quantumNotes(exposed)...))
 }
 
 func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
@@ -168,7 +186,10 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 	}
 	it.HandedOut, it.Kind = advice.KindOf(k).HandedOut(), advice.KindName(k)
 	for _, v := range k.GetVersions() {
-		one := version{v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt())}
+		one := version{
+			v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt()),
+			s.master.exposures(k, v, strength),
+		}
 		it.Versions, it.LastUsed = append(it.Versions, one), later(it.LastUsed, one.LastUsed)
 		if one.Version == k.GetPrimaryVersion() {
 			it.MadeBy = one.MadeBy
@@ -177,6 +198,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 			}
 		}
 	}
+	it.QuantumExposure = exposuresOf(it.Versions)
 	for _, u := range it.Uses {
 		if logged(fsm.Action(u.Action).Deed(), k) {
 			it.LastUsed = later(it.LastUsed, &u.Last)

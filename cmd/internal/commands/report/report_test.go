@@ -37,7 +37,11 @@ type world struct {
 
 func newWorld(t *testing.T, users string, nodes ...fsm.NodeID) *world {
 	t.Parallel()
-	w := &world{t, transporttest.Start(t, nodes...), t.TempDir()}
+	return worldOf(t, users, transporttest.Start(t, nodes...))
+}
+
+func worldOf(t *testing.T, users string, c *transporttest.Cluster) *world {
+	w := &world{t, c, t.TempDir()}
 	w.file("ca", string(w.CA()))
 	w.file("message", "hello")
 	people := map[string]tls.Certificate{"": w.AdminCertificate, "audrey": w.Issue(fsm.RoleAuditor, "audrey", time.Hour, 0)}

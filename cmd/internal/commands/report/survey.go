@@ -34,6 +34,7 @@ type survey struct {
 	only     string // the name of the one key that is asked about; empty: all that keys chooses
 	since    time.Duration
 	patience time.Duration
+	keysOnly bool // the report shows no grants, tokens or uses, so they are not read
 
 	client    *client.Client
 	progress  cli.Progress // of the usage logs, then of the keys
@@ -43,6 +44,7 @@ type survey struct {
 	issuers   map[string]*vaultpb.Issuer      // by their keys
 	uses      map[string]map[[2]string]usedBy // by key, then by who and action
 	allUses   bool                            // the usage logs of all nodes were read, for the whole time
+	master    master
 	basis
 }
 
@@ -95,7 +97,11 @@ func (s *survey) run(ctx context.Context, env *cli.Env, report func() error) (er
 	s.At, s.NotSeen = time.Now().UTC().Truncate(time.Second), []string{}
 	s.progress = cli.NewProgress(env, "sums of uses")
 	defer func() { s.progress.Erase() }()
-	for _, read := range []func(context.Context) error{s.readCaller, s.readGrants, s.readTokens, s.readIssuers, s.readUses} {
+	reads := []func(context.Context) error{s.readCaller, s.readGrants, s.readTokens, s.readIssuers, s.readUses}
+	if s.keysOnly {
+		reads = []func(context.Context) error{s.readCaller, s.readIssuers}
+	}
+	for _, read := range reads {
 		if err := read(ctx); err != nil {
 			return err
 		}
@@ -129,8 +135,8 @@ func (s *survey) missed(format string, args ...any) {
 }
 
 // notes are the end of a report, for people.
-func (s *survey) notes(summary string) []string {
-	all := []string{summary}
+func (s *survey) notes(summary string, more ...string) []string {
+	all := append([]string{summary}, more...)
 	for _, text := range s.NotSeen {
 		all = append(all, "not seen: "+text)
 	}
@@ -154,10 +160,11 @@ func (s *survey) readCaller(ctx context.Context) error {
 		return err
 	}
 	s.Cluster, s.Caller, s.FromIndex, s.allGrants = status.GetCluster(), keys.GetWho(), keys.GetIndex(), grants.GetAllowed()
+	s.master = masterOf(status)
 	if !keys.GetAllowed() {
 		s.missed("keys that %s may not read, if there are any; conclave why key.get '*' says what is in the way", s.Caller)
 	}
-	if !s.allGrants {
+	if !s.allGrants && !s.keysOnly {
 		s.missed("grants of others, but on paths that %s oversees", s.Caller)
 	}
 	return nil
