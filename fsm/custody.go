@@ -178,7 +178,7 @@ type Master struct {
 	Undone      []Undone   `cbor:"10,keyasint,omitempty"` // since it was made; at most MaxCeremonies
 	Copied      NodeID     `cbor:"11,keyasint,omitempty"` // a node whose copy has got this master while the node itself ran
 
-	// Of a post-quantum master: when the cluster's first one came into force, and the custodians' recipients in the roster's order.
+	// Of a post-quantum master: since when no new key is wrapped under a classical one, and the custodians' recipients in the roster's order.
 	PostQuantumSince Time     `cbor:"12,keyasint,omitempty" level:"3"`
 	Recipients       []string `cbor:"13,keyasint,omitempty" level:"3"`
 }

@@ -24,6 +24,8 @@ type Rotation struct {
 	Rewrapper []byte `cbor:"10,keyasint,omitempty"`
 	// Exposure is that of the former generation when the rotation began: see Ceremonies.Exposure. Disks have keys under it until the rotation is done.
 	Exposure string `cbor:"11,keyasint,omitempty"`
+	// LeavesClassical marks the rotation to the first post-quantum master.
+	LeavesClassical bool `cbor:"12,keyasint,omitempty" level:"3"`
 }
 
 // Rotation is the latest one; nil if the master was never rotated. It must not be modified.
@@ -126,6 +128,7 @@ func (c Ceremony) putInForce(x *execution) {
 		}
 	case PurposeRotation:
 		m.Rotation = &Rotation{From: before.Generation, Former: deal.Former, Rewrapper: deal.Rewrapper, Check: before.Check, Versions: uint64(x.state.wrapped[before.Generation%2]), Last: x.index}
+		m.Rotation.LeavesClassical = m.PostQuantum() && !before.PostQuantum()
 		m.Rotation.Exposure = x.state.Ceremonies().exposure()
 		if r := before.Rotation; r.Step(x.state) != StepDone { // the end of this rotation is the end of that one
 			m.Rotation.Destruction.Except, m.Rotation.Exposure = r.Destruction.Except, cmp.Or(m.Rotation.Exposure, r.Exposure)
@@ -214,6 +217,10 @@ func (c RewrapKeys) apply(x *execution) error {
 	}
 	if r.Begun == 0 {
 		r.Begun, r.Versions = x.index, uint64(before)
+		if r.LeavesClassical { // until now, a node could wrap a new key under the classical generation: see State.Opens
+			m := *x.state.master
+			m.PostQuantumSince, x.state.master = x.state.now, &m
+		}
 	}
 	if r.Last, r.By = x.index, c.Node; left == 0 {
 		r.Former = nil // else the backup that retires the former master would have it

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -161,5 +162,19 @@ func TestANodePublishesOnlyAHybridKeyThatItHasSigned(t *testing.T) {
 	s.must(fsm.PublishHybridKey{Node: "n4", Key: h})
 	if got, _ := s.m.State().Node("n4"); !got.Hybrid.SignedBy(n.RosterNode()) {
 		t.Errorf("the state has %+v", got.Hybrid)
+	}
+}
+
+func TestKeysAreExposedUntilTheFirstRewrapping(t *testing.T) {
+	s, before := postQuantumCluster(t)
+	for _, n := range []fsm.NodeID{"n1", "n2", "n3"} {
+		s.must(s.opens(n, 2, false))
+	}
+	s.clock = s.clock.Add(time.Minute)
+	first := fsm.RewrapKeys{Node: "n1", Generation: 2}
+	first.Signature = sign("master", first.Message())
+	s.must(first)
+	if m, _ := s.m.State().Master(); m.PostQuantumSince.Sub(before.PostQuantumSince) < time.Minute {
+		t.Errorf("post-quantum since %s, and the shares took effect at %s", m.PostQuantumSince, before.Since)
 	}
 }

@@ -107,7 +107,10 @@ var unguarded = map[symbol]exception{
 		"vault/objects/objects.go": "one log entry carries a KMIP object and its key",
 	}},
 	{"hsm/pkcs11", "Import"}: {"opens the key that it has just imported, to prove the pair, and releases it unused", permits{
-		"vault/import.go": "spends an import key",
+		"vault/import.go":                     "spends an import key",
+		"hsm/fips/gate.go":                    "passes the call on",
+		"hsm/hsmtest":                         "imports keys of its own making",
+		"cmd/internal/commands/migrate/ca.go": "calls the same interface, on a temporary embedded token",
 	}},
 	{"hsm/soft", "RecoverWalletKey"}: {"returns a wallet's private key to a caller who has the master", permits{
 		"cmd/internal/recovery/wallets.go": "custodians recover wallets from a backup",

@@ -129,7 +129,7 @@ func plausible(d protoreflect.MessageDescriptor) proto.Message {
 			m.Set(f, protoreflect.ValueOfBytes([]byte("x")))
 		case name == "none":
 			m.Set(f, protoreflect.ValueOfBool(true))
-		case name == "recipient":
+		case name == "recipient" && f.Kind() == protoreflect.BytesKind:
 			m.Set(f, protoreflect.ValueOfBytes(recipient))
 		case name == "algorithm" && f.Kind() == protoreflect.StringKind:
 			m.Set(f, protoreflect.ValueOfString("ed25519"))

@@ -3,6 +3,8 @@ package e2e_test
 import (
 	"bytes"
 	"crypto/ecdsa"
+	"crypto/hkdf"
+	"crypto/sha512"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
@@ -20,6 +22,7 @@ import (
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
+	"github.com/btcsuite/btcd/btcutil/bech32"
 )
 
 // canary is a secret that must be nowhere.
@@ -181,9 +184,15 @@ func custodianSecrets(name string, b []byte) ([]canary, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := []canary{{name + " age key", []byte(doc.AgeSecretKey)}, {name + " seed", doc.Ed25519Seed}}
+	seed, err1 := hkdf.Key(sha512.New384, doc.Ed25519Seed, nil, "conclave/v1/ceremony/custodian-hybrid", 32)
+	text, err2 := bech32.EncodeFromBase256("age-secret-key-pq-", seed)
+	hybrid, err3 := age.ParseHybridIdentity(strings.ToUpper(text))
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return nil, err
+	}
+	all := []canary{{name + " age key", []byte(doc.AgeSecretKey)}, {name + " seed", doc.Ed25519Seed}, {name + " hybrid key", seed}}
 	for _, s := range doc.Shares {
-		r, err := age.Decrypt(bytes.NewReader(s.Sealed), key)
+		r, err := age.Decrypt(bytes.NewReader(s.Sealed), key, hybrid)
 		if err != nil {
 			return nil, err
 		}

@@ -55,6 +55,7 @@ func conversions() map[string]conversion {
 	usedVersion := func() proto.Message {
 		return addCalendar(addUses(&vaultpb.Key{Versions: []*vaultpb.KeyVersion{versionToPB(*version)}}, inUse), calendar).GetVersions()[0]
 	}
+	chain.Master.Backup = make([]byte, fsm.HybridBackupKeySize)
 	return map[string]conversion{
 		"limit":  {limit, func() proto.Message { return limitToPB(*limit) }, nil, nil},
 		"holder": {holder, func() proto.Message { return holderToPB(*holder) }, nil, nil},
@@ -97,6 +98,7 @@ func conversions() map[string]conversion {
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},
 			"capabilities": {"Device"}, "fingerprint": {"ID", "IdentityKey", "ExchangeKey"}, "invited_with": {"With"},
 		}, map[string]string{
+			"Hybrid":      "custodians get it with the rosters",
 			"Certificate": "the node shows it", "GossipKey": "sealed secrets stay in the cluster",
 			"UnsealedBoot": internal, "UnsealedAt": "status asks the node itself", "DrainedAt": "standing says so", "RemovedAt": "standing says so", "Witness": "standing says so",
 			"Generation": "status says who waits for a new master", "OpenedAt": internal, "LastDrain": internal, "Restart": "status has it", "Anchor": "the lifecycle log has it, and status what is wrong with it",
@@ -128,7 +130,7 @@ func conversions() map[string]conversion {
 			map[string]string{"DealerBoot": internal, "Setting": inMinutes}},
 		"event page": {page, func() proto.Message { return eventsToPB(*page) }, map[string][]string{"items": {"Events"}, "next_page_token": {"Next"}}, nil},
 		"rosters": {chain, func() proto.Message { return mastersToPB(*chain) },
-			map[string][]string{"rosters": {"Chain"}, "master": {"Master", "Mastered", "Drills", "Rotation"}}, nil},
+			map[string][]string{"rosters": {"Chain"}, "master": {"Master", "Mastered", "Drills", "Rotation"}, "hybrid_keys": {"Nodes"}}, nil},
 	}
 }
 
@@ -276,8 +278,10 @@ func TestAbsentStaysAbsent(t *testing.T) {
 
 func TestMasterToPB(t *testing.T) {
 	m := filled[fsm.Master]()
+	m.Backup = make([]byte, fsm.HybridBackupKeySize)
 	got := mastersToPB(seal.Rosters{Master: *m, Mastered: true, Drills: m.Drills, Rotation: filled[seal.Progress]()}).GetMaster()
 	want := &vaultpb.Master{Generation: m.Generation, Threshold: m.Threshold, Commitments: m.Commitments, DealtAt: stamp(m.Since), Drills: got.GetDrills(), Rotation: got.GetRotation()}
+	want.PostQuantum, want.PostQuantumSince = true, stamp(m.PostQuantumSince)
 	if !proto.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

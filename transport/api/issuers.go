@@ -19,7 +19,11 @@ import (
 // GetIssuer implements vaultpb.IssuersServer.
 func (s issuersServer) GetIssuer(ctx context.Context, r *vaultpb.GetIssuerRequest) (*vaultpb.IssuerReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuerReply, error) {
-		i, err := s.vault.Issuers.Get(ctx, c, fsm.KeyName(r.GetName()))
+		get := s.vault.Issuers.Get
+		if r.GetLocal() {
+			get = s.vault.Issuers.GetLocal
+		}
+		i, err := get(ctx, c, fsm.KeyName(r.GetName()))
 		if err != nil || !r.GetTemplatesOnly() {
 			return issuerReply(i, err)
 		}

@@ -234,7 +234,7 @@ func keyTypeNamed(algorithm string) keyType {
 // generate makes the key of an issue request. As with a role in Vault, the template's key type overrides that of the request.
 func (r authority) generate(ctx context.Context, asked keyType) (crypto.Signer, keyType, error) {
 	chosen := asked
-	switch t, err := r.template(ctx); {
+	switch t, err := r.localTemplate(ctx); {
 	case is(err, kind.Denied):
 		r.warn("you may not read %s, so a key type in its template was not applied", r.name)
 	case is(err, kind.NotFound): // issuing refuses it, with the usual record

@@ -230,7 +230,20 @@ func (r authority) template(ctx context.Context) (*vaultpb.Template, error) {
 
 // templateAndKind also says what the CA issues.
 func (r authority) templateAndKind(ctx context.Context) (_ *vaultpb.Template, issues string, _ error) {
-	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name, TemplatesOnly: true})
+	return r.readTemplate(ctx, false)
+}
+
+// localTemplate is template, and asks the leader only if this node does not have it. A certificate then still costs one write.
+func (r authority) localTemplate(ctx context.Context) (*vaultpb.Template, error) {
+	t, _, err := r.readTemplate(ctx, true)
+	if is(err, kind.NotFound) {
+		return r.template(ctx)
+	}
+	return t, err
+}
+
+func (r authority) readTemplate(ctx context.Context, local bool) (_ *vaultpb.Template, issues string, _ error) {
+	reply, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name, TemplatesOnly: true, Local: local})
 	if err != nil {
 		return nil, "", err
 	}

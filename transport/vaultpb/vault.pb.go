@@ -8991,7 +8991,7 @@ type StatusReply struct {
 	RevocationWaitLow      *durationpb.Duration   `protobuf:"bytes,82,opt,name=revocation_wait_low,json=revocationWaitLow,proto3" json:"revocation_wait_low,omitempty"`
 	Wallets                uint64                 `protobuf:"varint,90,opt,name=wallets,proto3" json:"wallets,omitempty"`                                                                 // number of keys that are wallets
 	MasterPostQuantum      bool                   `protobuf:"varint,100,opt,name=master_post_quantum,json=masterPostQuantum,proto3" json:"master_post_quantum,omitempty"`                 // see Master.post_quantum
-	MasterPostQuantumSince *timestamppb.Timestamp `protobuf:"bytes,101,opt,name=master_post_quantum_since,json=masterPostQuantumSince,proto3" json:"master_post_quantum_since,omitempty"` // when the first such master key took effect; absent: none has
+	MasterPostQuantumSince *timestamppb.Timestamp `protobuf:"bytes,101,opt,name=master_post_quantum_since,json=masterPostQuantumSince,proto3" json:"master_post_quantum_since,omitempty"` // since then, no new key is wrapped under a classical master key; absent: none has
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -23322,6 +23322,7 @@ type GetIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	TemplatesOnly bool                   `protobuf:"varint,40,opt,name=templates_only,json=templatesOnly,proto3" json:"templates_only,omitempty"` // return only name, issues and templates, which is faster for an issuer with many certificates
+	Local         bool                   `protobuf:"varint,41,opt,name=local,proto3" json:"local,omitempty"`                                      // answer from the called node's state, without asking the leader; a change of a moment ago may be missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -23366,6 +23367,13 @@ func (x *GetIssuerRequest) GetName() string {
 func (x *GetIssuerRequest) GetTemplatesOnly() bool {
 	if x != nil {
 		return x.TemplatesOnly
+	}
+	return false
+}
+
+func (x *GetIssuerRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
 	}
 	return false
 }
@@ -28459,7 +28467,7 @@ type Master struct {
 	Drills           []*CustodianDrill      `protobuf:"bytes,5,rep,name=drills,proto3" json:"drills,omitempty"`
 	DealtAt          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=dealt_at,json=dealtAt,proto3" json:"dealt_at,omitempty"`                              // when the shares took effect
 	PostQuantum      bool                   `protobuf:"varint,7,opt,name=post_quantum,json=postQuantum,proto3" json:"post_quantum,omitempty"`                 // no discrete logarithm reveals it
-	PostQuantumSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=post_quantum_since,json=postQuantumSince,proto3" json:"post_quantum_since,omitempty"` // when the first such master key took effect
+	PostQuantumSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=post_quantum_since,json=postQuantumSince,proto3" json:"post_quantum_since,omitempty"` // since then, no new key is wrapped under a classical master key
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -30742,10 +30750,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"revoked_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\trevokedAt\x12\x14\n" +
 	"\x05cause\x18\n" +
-	" \x01(\tR\x05cause\"M\n" +
+	" \x01(\tR\x05cause\"c\n" +
 	"\x10GetIssuerRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x0etemplates_only\x18( \x01(\bR\rtemplatesOnly\"V\n" +
+	"\x0etemplates_only\x18( \x01(\bR\rtemplatesOnly\x12\x14\n" +
+	"\x05local\x18) \x01(\bR\x05local\"V\n" +
 	"\vIssuerReply\x121\n" +
 	"\x06issuer\x18\x01 \x01(\v2\x19.conclave.vault.v1.IssuerR\x06issuer\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"P\n" +

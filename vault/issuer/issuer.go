@@ -128,6 +128,14 @@ func (k *Keeper) Get(ctx context.Context, c policy.Principal, name fsm.KeyName) 
 	return issuerOf(s, name)
 }
 
+// GetLocal is Get without a round trip to the leader, for a caller that is about to issue.
+func (k *Keeper) GetLocal(ctx context.Context, c policy.Principal, name fsm.KeyName) (Issuer, error) {
+	if err := k.plane.Authorize(ctx, c, fsm.ReadKey, k.plane.State().OfKey(name)); err != nil {
+		return Issuer{}, err
+	}
+	return issuerOf(k.plane.State(), name)
+}
+
 // List is a page of the issuers that a caller may read, behind a name.
 func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, size int) (page []Issuer, next string, index uint64, err error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
