@@ -64,7 +64,7 @@ func Start(t testing.TB, names ...fsm.NodeID) *Cluster {
 // StartAtLevel is Start for a cluster that has not been raised beyond a feature level.
 func StartAtLevel(t testing.TB, level uint32, names ...fsm.NodeID) *Cluster {
 	t.Helper()
-	c := foundAtLevel(t, level, names...)
+	c := foundAtLevel(t, level, nil, names...)
 	c.Genesis()
 	c.Unseal()
 	return c
@@ -73,15 +73,21 @@ func StartAtLevel(t testing.TB, level uint32, names ...fsm.NodeID) *Cluster {
 // Found makes a cluster without a master: its first node founds it, the others join.
 func Found(t testing.TB, names ...fsm.NodeID) *Cluster {
 	t.Helper()
-	return foundAtLevel(t, fsm.FeatureLevel, names...)
+	return FoundWith(t, nil, names...)
 }
 
-func foundAtLevel(t testing.TB, level uint32, names ...fsm.NodeID) *Cluster {
+// FoundWith is Found with Cluster.Alter set from the start, so that it applies to the founder too.
+func FoundWith(t testing.TB, alter func(*vault.Config), names ...fsm.NodeID) *Cluster {
+	t.Helper()
+	return foundAtLevel(t, fsm.FeatureLevel, alter, names...)
+}
+
+func foundAtLevel(t testing.TB, level uint32, alter func(*vault.Config), names ...fsm.NodeID) *Cluster {
 	t.Helper()
 	if len(names) == 0 {
 		names = []fsm.NodeID{"n1"}
 	}
-	c := &Cluster{t: t, dir: t.TempDir(), members: map[fsm.NodeID]*Node{}, moved: make(chan struct{})}
+	c := &Cluster{Alter: alter, t: t, dir: t.TempDir(), members: map[fsm.NodeID]*Node{}, moved: make(chan struct{})}
 	t.Cleanup(c.stop)
 	first := c.newNode(names[0])
 	key := NewKey(t)
@@ -131,6 +137,25 @@ func (c *Cluster) Join(id fsm.NodeID) *Node {
 		c.await(func(s *fsm.State) bool { record, _ := s.Node(id); return len(record.Certificate) > 0 })
 	}
 	return n
+}
+
+// Restart stops a node that does not lead, and starts another process on its token. The new process is sealed, and replays the log.
+func (c *Cluster) Restart(id fsm.NodeID) *Node {
+	c.t.Helper()
+	old, n := c.Node(id), c.newNode(id)
+	old.end()
+	c.must(errors.Join(old.ended(), old.Token.Seal(c.t.Context(), false), n.Token.Close()))
+	n.Token = old.Token
+	n.run(nil)
+	c.add(n)
+	return n
+}
+
+// Log returns the entries that have been committed.
+func (c *Cluster) Log() [][]byte {
+	c.commit.Lock()
+	defer c.commit.Unlock()
+	return slices.Clone(c.log)
 }
 
 func (c *Cluster) add(n *Node) {

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -83,7 +83,8 @@ func (n *Node) description() members.Description {
 
 // run starts the node; passing is the authority of the one that founded the cluster.
 func (n *Node) run(passing *pki.Authority) {
-	c, boot, quiet := n.c, uuid.NewString(), slog.New(slog.DiscardHandler)
+	process := seal.NewBoot()
+	c, boot, quiet := n.c, process.ID(), slog.New(slog.DiscardHandler)
 	c.t.Helper()
 	shown, err := c.NodeCA.IssueNode(pki.ID{Cluster: c.ID, Role: string(fsm.RoleNode), Name: string(n.ID)}, n.Token.Identity().Public(), []string{"127.0.0.1"}, time.Now())
 	c.must(err)
@@ -103,6 +104,7 @@ func (n *Node) run(passing *pki.Authority) {
 		Node: n.ID, Boot: boot, Version: "test", ClusterAddr: d.ClusterAddr, APIAddr: d.APIAddr, Token: n.Token, Keys: guard.KeysOf(n.Token), Replica: n.Replica, Journal: n.journal, Usage: n.usage,
 		Proposer: port{n}, Peers: port{n}, Lease: n.Lease, AvailableLease: n.Lease, WantAvailableLease: func() {}, Now: wholeSecond, Logger: quiet,
 	}
+	cfg.SealBoot = process
 	if passing != nil {
 		cfg.Passing = kept{passing}
 	}
