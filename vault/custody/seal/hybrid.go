@@ -57,8 +57,10 @@ func (k *Keeper) lacksHybridKey(s *fsm.State) bool {
 
 // publishHybridKey returns when the state has the key.
 func (k *Keeper) publishHybridKey(ctx context.Context) error {
-	if s := k.plane.State(); k.lacksHybridKey(s) && k.hybridKey.Load() == nil {
-		self, _ := s.Node(k.plane.Node)
+	// A node that replays the log may have signed the record of a removed node with the same name. It then signs again.
+	s := k.plane.State()
+	self, _ := s.Node(k.plane.Node)
+	if signed := k.hybridKey.Load(); k.lacksHybridKey(s) && (signed == nil || !signed.SignedBy(self.RosterNode())) {
 		own, err := ceremony.HybridKeyOf(k.cfg.Token, self.RosterNode())
 		if err != nil {
 			return err

@@ -498,6 +498,7 @@ func TestAReplacedNode(t *testing.T) {
 	if _, err := custodian.Roster(within(t), c.api, p.holders[:2], custodian.RosterChange{Admit: []string{"n3"}}, quick(), nil); err != nil {
 		t.Fatal(err)
 	}
+	c.KeyOf("n3", true) // quick() does not wait for a node to publish its key
 	roster, _ := c.state().Roster()
 	if report, err = custodian.Unseal(within(t), c.api, p.holders[:2], quick(), nil); err != nil || c.Node("n3").Seal.Ready() != nil ||
 		len(roster.Nodes) != 4 {
