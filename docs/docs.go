@@ -17,51 +17,23 @@ type Section struct {
 
 // Contents lists every page once. README.md in this folder and "conclave help" are made from it.
 var Contents = []Section{
-	{"Start", "start", []string{
-		"install", "quick-start", "concepts", "first-cluster", "glossary",
-	}},
+	{"Start", "start", []string{"install", "quick-start", "concepts", "first-cluster", "glossary"}},
 	{"Guides: using keys", "guides", []string{
-		"use-keys", "classes", "import-export", "files", "hot-wallet", "wallet-rules", "bulk", "programs", "rest", "console",
+		"use-keys", "manage-keys", "import-export", "programs", "console", "wallets", "wallet-clients",
 	}},
 	{"Guides: integrations", "guides", []string{
-		"vault-api", "vault-parameters", "move-from-vault", "sops", "kubernetes", "pkcs11", "ssh", "ca", "vault-pki", "acme", "ssh-certificates",
-		"jwt", "sign-release", "cosign", "sign-deb", "sign-code", "wallet-clients",
-		"kmip",
-		"mariadb",
-		"aws-kms", "aws-xks", "tang",
+		"vault-api", "move-from-vault", "ca", "ssh", "sign-software", "pkcs11", "secrets", "storage", "aws",
 	}},
-	{"Guides: access and approvals", "guides", []string{
-		"onboarding", "contexts", "certificates", "tokens", "login", "providers", "company-identities", "four-eyes", "passkeys", "policy",
-		"from-vault",
-	}},
-	{"Guides: audit", "guides", []string{
-		"audit", "auditor", "reports", "compliance", "syslog", "siem",
-	}},
-	{"Guides: ceremonies", "guides", []string{
-		"new-custodian", "unseal", "custodians", "rotate-master", "paper", "minutes",
-	}},
-	{"Operations: deployment", "operations", []string{
-		"manual-setup", "containers", "helm", "load-balancer", "two-datacenters", "restart", "load",
-	}},
-	{"Operations: devices", "operations", []string{
-		"devices", "sealed-keystore", "pins", "at-rest",
-	}},
-	{"Operations: backup and upgrades", "operations", []string{
-		"backup", "wallet-recovery", "archive", "upgrade", "migrate",
-	}},
-	{"Operations: monitoring", "operations", []string{
-		"monitoring", "alerts",
-	}},
-	{"Operations: incident runbooks", "operations", []string{
-		"stolen-key", "machine-stolen", "machine-replaced", "disk-full", "disk-damaged", "datacenter-lost",
-		"most-nodes-are-lost", "all-is-lost", "last-administrator",
-	}},
+	{"Guides: access and approvals", "guides", []string{"credentials", "login", "access", "approvals"}},
+	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
+	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
+	{"Operations", "operations", []string{"containers", "datacenters", "devices", "backup", "upgrade", "monitoring"}},
+	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
+		"wallet-rules", "vault-parameters",
 	}},
-	{"Design", "design", []string{
-		"architecture", "security-model", "trusted-core", "performance",
-	}},
+	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }
 
 // Aliases maps other words that "conclave help" accepts to their pages: topics of earlier releases, and terms that readers look for.
@@ -73,4 +45,14 @@ var Aliases = map[string]string{
 	"limits":       "security-model",
 	"sign-jar":     "sign-code",
 	"sign-windows": "sign-code",
+
+	"all-is-lost":         "cluster-lost",
+	"auditor":             "access-review",
+	"company-identities":  "external-ca",
+	"four-eyes":           "approvals",
+	"from-vault":          "vault-policies",
+	"hot-wallet":          "wallets",
+	"most-nodes-are-lost": "quorum-lost",
+	"onboarding":          "access",
+	"two-datacenters":     "datacenters",
 }

@@ -46,7 +46,7 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 	selected := map[string][]string{}
 	cases := map[string]string{
 		"fsm/DESIGN.md":                     "",
-		"docs/guides/sops.md":               "e2e slow",
+		"docs/guides/secrets.md":            "e2e slow",
 		"cmd/internal/commands/keys/key.go": "e2e upgrade slow vet lint",
 		"vault/guard/check.go":              "e2e chaos upgrade planted slow race vet lint",
 		"vault/guard/guard_test.go":         "slow race vet lint",
@@ -95,7 +95,7 @@ func partRows(t *testing.T) map[string]map[string][]string {
 
 var (
 	testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w*)\(\w+ \*testing\.[TF]\)`)
-	manualPage   = regexp.MustCompile(`["/]([a-z0-9-]+)\.md"`)
+	manualPage   = regexp.MustCompile(`["/]([a-z0-9-]+)\.md["#]`)
 )
 
 // A test without a row would never run, and a page that its row lacks could change without being tested.

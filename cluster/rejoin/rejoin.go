@@ -6,4 +6,4 @@ package rejoin
 const Advice = "keep the node's data directory, which may hold the only copy of the keys. " +
 	"If conclave status on another node shows that the cluster serves without this one, " +
 	"move the directory aside and let the node join again (conclave help machine-replaced). " +
-	"Otherwise recover or restore the cluster (conclave help most-nodes-are-lost)"
+	"Otherwise recover or restore the cluster (conclave help quorum-lost)"

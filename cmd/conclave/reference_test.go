@@ -96,6 +96,9 @@ func contents(p *page) {
 			p.text += "\n"
 		}
 		p.text += fmt.Sprintf("* [%s](%s)\n", topic.Title, topic.Path)
+		for _, part := range topic.Parts {
+			p.text += fmt.Sprintf("  * [%s](%s#%s)\n", part.Title, part.Path, manual.Anchor(part.Title))
+		}
 	}
 }
 

@@ -24,7 +24,7 @@ func TestTokensAndTheAgent(t *testing.T) {
 	c := dev(t)
 	admin := c.admin
 	admin.dir = t.TempDir()
-	admin.bash(t, "trap 'kill %1; wait' EXIT; echo hello >message\n"+manualtest.Open(t, "tokens.md").Script())
+	admin.bash(t, "trap 'kill %1; wait' EXIT; echo hello >message\n"+manualtest.Open(t, "credentials.md#tokens").Script())
 	admin.refuses(t, 4, "was revoked", "sign", "store/invoices", "--in", "message", "--token-file", "shop.token")
 
 	admin.ok(t, "pki", "issue", "--role", "user", "--name", "shop", "--ttl", "60s", "--returning")

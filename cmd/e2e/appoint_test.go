@@ -96,10 +96,10 @@ func (c *ownCluster) despiteCarol(t *testing.T) {
 	c.admin.ok(t, append([]string{"ceremony", "appoint", "--request", eve + ".csr", "--fingerprint", hers.Key}, c.as("carol")...)...)
 	c.admin.document(t, &made, "pki", "request", "--name", "erin", "--out", erin)
 	here := []string{"dora.csr", erin + ".csr", "SHA256", made.Key, "--identity alice.identity", "", "--identity bob.identity", ""}
-	begun := manualtest.Says(t, "last-administrator.md", "ceremony appoint --ceremony new", here...)
+	begun := manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony new", here...)
 	id := c.admin.field(t, "ceremony", append(begun, c.as("alice")...)...)
 	c.admin.refuses(t, 4, "alice, who started ceremony", append([]string{"ceremony", "abort", id, "--reason", "no"}, c.as("carol")...)...)
-	c.admin.ok(t, append(manualtest.Says(t, "last-administrator.md", "ceremony appoint --ceremony ID", append(here, "--ceremony ID", "--ceremony "+id)...), c.as("bob")...)...)
+	c.admin.ok(t, append(manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony ID", append(here, "--ceremony ID", "--ceremony "+id)...), c.as("bob")...)...)
 	if _, err := os.Stat(erin + ".crt"); err != nil {
 		t.Error(err)
 	}

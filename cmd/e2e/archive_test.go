@@ -18,10 +18,10 @@ import (
 // TestArchive plays the page on archives. One node writes to a directory that is absent at first, and one to rclone. In the end the cluster is lost, and the archives have every use.
 func TestArchive(t *testing.T) {
 	t.Parallel()
-	c, book := unfounded(t, "ceremony"), manualtest.Excerpt(t, "archive.md", "", "log list --action log.floor")
+	c, book := unfounded(t, "ceremony"), manualtest.Excerpt(t, "audit.md#archive", "", "log list --action log.floor")
 	root, remote := filepath.Join(t.TempDir(), "archive"), t.TempDir()
 	page := strings.NewReplacer("/mnt/archive/conclave", root, "store:conclave", remote, "720h", "1s", "1h", "1s").
-		Replace(manualtest.Markdown(t, "archive.md"))
+		Replace(manualtest.Markdown(t, "audit.md#archive"))
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, 2)
 	for i, settings := range []string{blocks[0][1] + "usage_log: {max_mib: 64}\n", blocks[1][1] + "  every: 3s\n"} {
 		if err := os.WriteFile(c.nodes[i].config(), append(read(t, c.nodes[i].config()), settings...), 0o600); err != nil {
@@ -128,7 +128,7 @@ func TestArchive(t *testing.T) {
 	spare, doc := &member{dir: filepath.Join(c.dir, "spare")}, c.docs[2]
 	doc.Node, doc.Join.TokenFile = "spare", ""
 	doc.write(t, spare)
-	rest := manualtest.Excerpt(t, "at-rest.md", "restore", "")
+	rest := manualtest.Excerpt(t, "backup.md#at-rest", "restore", "")
 	here = []string{"spare.yaml", spare.config(), "--rehearse", "--rehearse --log " + dir, "-of archive", "-of " + filepath.Join(dir, "usage"), "n1.log-key", "opened.log-key"}
 	c.answered(t, rest, c.admin.ok(t, rest.Args("restore", here...)...))
 	c.admin.ok(t, rest.Args("restore", here...)...)

@@ -25,7 +25,7 @@ func TestLogsAtRest(t *testing.T) {
 	t.Parallel()
 	c := own(t, "ceremony", 0)
 	c.asOnThePages(t)
-	n, book := c.nodes[0], manualtest.Open(t, "at-rest.md")
+	n, book := c.nodes[0], manualtest.Open(t, "backup.md#at-rest")
 	archive, key := filepath.Join(c.admin.dir, "archive"), filepath.Join(c.admin.dir, "n1.log-key")
 	c.admin.at(n.api).ok(t, "sign", "payments/eu", "--in", file(t, []byte("a message")))
 	c.admin.ok(t, "backup", "save", "nightly.backup")

@@ -28,11 +28,11 @@ func TestCompliance(t *testing.T) {
 	admin.ok(p, "key", "create", "wallets/hot", "--algorithm", "ecdsa-secp256k1")
 	p.write("old.key", strings.Repeat("0123456789abcdef", 2))
 	admin.ok(p, "key", "import", "cards/old", "--algorithm", "aes-256-gcm", "--plain-file", "old.key")
-	_, ours, _ := strings.Cut(manualtest.Markdown(t, "compliance.md"), "```yaml\n")
+	_, ours, _ := strings.Cut(manualtest.Markdown(t, "reports.md#compliance"), "```yaml\n")
 	ours, _, _ = strings.Cut(ours, "```")
 	p.write("ours.yaml", ours)
 
-	b := manualtest.Open(t, "compliance.md")
+	b := manualtest.Open(t, "reports.md#compliance")
 	p.sees(b, "report compliance", `^3\.7\.4 +not met`, `^3\.7\.1 +not met`, `^10\.3\.2 +could not be checked`, `^3\.7\.8 +outside the software`, ` 0 checked part met, 0 met,`)
 	p.sees(b, "report verify", `^maker +auditor/audrey$`, `maker's word`, `development`)
 	p.sees(b, "report verify pci.json", `lead to the checkpoint\.`, `was not revoked`)

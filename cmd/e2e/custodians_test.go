@@ -171,7 +171,7 @@ func TestNewCustodians(t *testing.T) {
 	c.found(t)
 	c.joinRest(t)
 	c.admin.dir = t.TempDir()
-	c.admin.ok(t, manualtest.Says(t, "manual-setup.md", "ceremony invite")...)
+	c.admin.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony invite")...)
 	people := map[string]*sitter{}
 	for name, superior := range map[string]string{"alice": "Max Boss", "bob": "boss, max", "carol": "nobody"} {
 		o := newSitter(t)
@@ -188,7 +188,7 @@ func TestNewCustodians(t *testing.T) {
 	alice.runs("ceremony", "generate", "--identity", "alice.invite").ends(2, "is an invitation")
 	alice.runs("ceremony", "generate", "--identity", "alice.identity", "--batch").ends(2, "--passphrase-file")
 
-	open := manualtest.Says(t, "manual-setup.md", "ceremony generate --threshold")
+	open := manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony generate --threshold")
 	if o := c.admin.run(t, open...); o.code == 0 || !strings.Contains(o.errors, "alice, bob are all under") {
 		t.Fatal(o)
 	}
@@ -217,7 +217,7 @@ func TestNewCustodians(t *testing.T) {
 	}
 	alice.runs(manualtest.Says(t, "new-custodian.md", "unseal")...).opens().ends(0, "1 more of the custodians (bob, carol) must run this, until")
 
-	b := manualtest.Open(t, "minutes.md")
+	b := manualtest.Open(t, "ceremonies.md#minutes")
 	carol.runs(append(b.Args("ceremony minutes"), "--identity", "carol.identity")...).opens().ends(0, "genesis.html")
 	carol.runs(b.Args("ceremony verify-minutes", "alice", "carol")...).opens().ends(0, "The minutes are good")
 	c.admin.ok(t, "ceremony", "verify-minutes", filepath.Join(carol.dir, "genesis.json"), "--roster", words)
@@ -252,7 +252,7 @@ func mistyped(line string) string {
 }
 
 func (o *sitter) losesAllButPaper() {
-	b := manualtest.Open(o.t, "paper.md")
+	b := manualtest.Open(o.t, "new-custodian.md#paper")
 	o.runs(b.Args("custodian paper", "alice", "bob")...).opens().answers(yesOrNo, "yes")
 	paper := paperLine.FindAllStringSubmatch(o.answers("press Enter: ", ""), -1)
 	types := func() {

@@ -36,7 +36,7 @@ func (p *troupe) hasNoEvent() {
 // TestDecoy runs the examples of the page on alerts.
 func TestDecoy(t *testing.T) {
 	t.Parallel()
-	p, b := newTroupe(t, dev(t)), manualtest.Excerpt(t, "alerts.md", "key create", "")
+	p, b := newTroupe(t, dev(t)), manualtest.Excerpt(t, "monitoring.md#alerts", "key create", "")
 	p.sees(b, "key update", `^decoy +(yes|true)$`)
 	p.until(b, "alerts")
 	p.awaitEvent("decoy-touched")

@@ -28,19 +28,19 @@ func everyDay(t *testing.T, c *devCluster) {
 		openssl req -new -newkey ed25519 -nodes -subj /CN=api -keyout api.key -out api.csr
 		echo subjectAltName=URI:spiffe://prod.example/ns/pay/sa/api >api.ext
 		openssl x509 -req -in api.csr -CA prod-ca.crt -CAkey ca.key -days 1 -extfile api.ext -out api.crt`)
-	identities := manualtest.Open(t, "company-identities.md").Script()
+	identities := manualtest.Open(t, "credentials.md#external-ca").Script()
 	trust := strings.TrimSuffix(strings.Join(strings.Split(identities, "\n")[:2], "\n"), "--try api.crt") // then without trying
 	for _, page := range []struct {
 		script string
 		here   []string // pairs: what the page says, and what that is here
 	}{
 		{manualtest.Open(t, "use-keys.md").Script(), nil},
-		{manualtest.Open(t, "classes.md").Script(), []string{"cards", "bank-cards"}}, // another test has cards
+		{manualtest.Open(t, "manage-keys.md#classes").Script(), []string{"cards", "bank-cards"}}, // another test has cards
 		{manualtest.Open(t, "import-export.md").Script(), []string{"conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem", "ID=$(conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem --field id)", "--import-key ID", "--import-key $ID",
 			"--to ik.pem", "--to ik.pem --fingerprint $(openssl pkey -pubin -in ik.pem -outform DER | openssl sha256 -r | cut -c -64)",
 			"--to bank.pem", "--to bank.pem --fingerprint $(openssl pkey -pubin -in bank.pem -outform DER | openssl sha256 -r | cut -c -64)"}},
-		{manualtest.Open(t, "certificates.md").Script(), nil},
-		{manualtest.Open(t, "rest.md").Script(), nil},
+		{manualtest.Open(t, "credentials.md#certificates").Script(), nil},
+		{manualtest.Open(t, "programs.md#rest").Script(), nil},
 		{manualtest.Open(t, "audit.md").Script(), []string{"conclave log keys", "cp log.jsonl old.jsonl\nconclave log keys",
 			"conclave usage verify --data-dir data --node", "# the first anchor takes a minute: see TestACutOffEndIsProven", "--data-dir data", "--data-dir " + c.nodes[0].data()}},
 		{identities, []string{"--try api.crt", "--try api.crt\n" + trust, "payments/eu", "payments/us", "--in msg", "--in message"}},

@@ -15,7 +15,7 @@ import (
 // TestOldEventsLeave plays the end of the page on archives.
 func TestOldEventsLeave(t *testing.T) {
 	t.Parallel()
-	c, book, root := unfounded(t, "ceremony"), manualtest.Excerpt(t, "archive.md", "log list --action log.floor", ""), t.TempDir()
+	c, book, root := unfounded(t, "ceremony"), manualtest.Excerpt(t, "audit.md#archive", "log list --action log.floor", ""), t.TempDir()
 	for _, n := range c.nodes {
 		settings := fmt.Sprintf("archive: {directory: %s, every: 1s, keep_events: 1s}\n", root)
 		if err := os.WriteFile(n.config(), append(read(t, n.config()), settings...), 0o600); err != nil {

@@ -117,12 +117,12 @@ func TestGovernance(t *testing.T) {
 	p.onboarding()
 	p.fourEyes()
 	p.stolenKey()
-	p.until(manualtest.Open(t, "from-vault.md"), "")
+	p.until(manualtest.Open(t, "move-from-vault.md#vault-policies"), "")
 	p.audit()
 }
 
 func (p *troupe) onboarding() {
-	b := manualtest.Open(p.T, "onboarding.md")
+	b := manualtest.Open(p.T, "access.md")
 	p.sees(b, "can-i", `^yes$`)
 	p.sees(b, "who-can", `^till +sometimes +grant \w+ +only checkout/api; --from 127`, `^administrator/\w+ +yes +role administrator`)
 	p.sees(b, "why", `^till: no$`, `no role, label or grant gives till key.rotate`)
@@ -136,7 +136,7 @@ func (p *troupe) onboarding() {
 }
 
 func (p *troupe) fourEyes() {
-	b := manualtest.Open(p.T, "four-eyes.md")
+	b := manualtest.Open(p.T, "approvals.md")
 	p.sees(b, "key destroy", `needs 2 of @officers and has 0 \(it can be approved by olga, omar, otto\)`)
 	p.sees(b, "request show", `^Destroy all versions of key old/ledger$`, `^ +destroys +version 1$`)
 	p.sees(b, "request wait", `^state +executed`)
@@ -153,7 +153,7 @@ func (p *troupe) stolenKey() {
 	admin.ok(p, "encrypt", "shop/cards", "--in", "message", "--out", "card.enc")
 	admin.ok(p, "pki", "issue", "--role", "user", "--name", "mover")
 	eventually(p, 30*time.Second, "the usage logs have the encryption", func() error { return admin.run(p, "incident", "shop/cards").has("127.0.0.1") })
-	b := manualtest.Open(p.T, "stolen-key.md")
+	b := manualtest.Open(p.T, "compromise.md#stolen-key")
 	p.sees(b, "incident", `encrypt +shop/cards +127.0.0.1 +1 `, `^suspend +not needed`, `^record +to do`)
 	p.sees(b, "incident", `"step":"record","state":"done"`, `"step":"rotate","state":"done"`)
 	p.sees(b, "decrypt", `^pay 5 euros`)
@@ -162,7 +162,7 @@ func (p *troupe) stolenKey() {
 }
 
 func (p *troupe) audit() {
-	b := manualtest.Open(p.T, "auditor.md")
+	b := manualtest.Open(p.T, "reports.md#access-review")
 	p.sees(b, "who-can key.destroy", `^lena +yes +grant \w+ to @checkout-leads`)
 	p.sees(b, "log list", `signature=[0-9a-f]{64}`)
 	p.words["GRANT"] = p.admin.field(p, "items.0.id", "grants", "list", "--who", "till")

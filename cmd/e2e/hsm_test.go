@@ -127,7 +127,7 @@ func TestSealAndUnsealOnSoftHSM(t *testing.T) {
 	for _, n := range c.nodes { // the killed one, which has a device, starts with it; the others go on
 		pin := filepath.Join(c.secrets, n.id+".pin")
 		before := read(t, pin)
-		c.admin.ok(t, manualtest.Says(t, "pins.md", "hsm change-pin", "n1.yaml", n.config())...)
+		c.admin.ok(t, manualtest.Says(t, "devices.md#pins", "hsm change-pin", "n1.yaml", n.config())...)
 		if bytes.Equal(before, read(t, pin)) {
 			t.Errorf("%s has the PIN from before", n.id)
 		}
@@ -135,7 +135,7 @@ func TestSealAndUnsealOnSoftHSM(t *testing.T) {
 	}
 	const nextPIN = "quiet river lantern copper"
 	c.secret(t, "new.pin", nextPIN)
-	c.admin.ok(t, manualtest.Says(t, "pins.md", "hsm change-pin --config n1.yaml --new-pin-file",
+	c.admin.ok(t, manualtest.Says(t, "devices.md#pins", "hsm change-pin --config n1.yaml --new-pin-file",
 		"n1.yaml", c.nodes[2].config(), "new.pin", filepath.Join(c.secrets, "new.pin"))...)
 	c.secret(t, c.nodes[2].id+".pin", nextPIN) // as its source would; the node starts with it below
 	victim := c.nodes[2]

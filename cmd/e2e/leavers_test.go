@@ -42,7 +42,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	before := c.admin.field(t, "key", "pki", "authority")
 
 	c.admin.ok(t, "pki", "revoke", "--role", "administrator", "--name", "former", "--reason", "left")
-	book := manualtest.Open(t, "machine-stolen.md")
+	book := manualtest.Open(t, "compromise.md#machine-stolen")
 	saved, _, _ := strings.Cut(strings.Join(book.Args("usage list", "n3", gone.id), " "), " >")
 	c.admin.ok(t, strings.Fields(saved)...)
 	c.admin.at(stay[0].api, stay[1].api).ok(t, book.Args("node remove", "n3", gone.id)...)

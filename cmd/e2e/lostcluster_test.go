@@ -43,7 +43,7 @@ func (c *ownCluster) answered(t *testing.T, book *manualtest.Page, asked outcome
 // appoint makes dora the administrator, as the page for it says.
 func (c *ownCluster) appoint(t *testing.T) {
 	t.Helper()
-	book, file := manualtest.Excerpt(t, "last-administrator.md", "", "ceremony appoint --ceremony new"), filepath.Join(c.secrets, "dora")
+	book, file := manualtest.Excerpt(t, "recovery.md#last-administrator", "", "ceremony appoint --ceremony new"), filepath.Join(c.secrets, "dora")
 	var made struct {
 		Key string `json:"key_sha256"`
 	}
@@ -68,7 +68,7 @@ func TestMostNodesAreLost(t *testing.T) {
 	c.dies(t, burned)
 	kept := c.dies(t, found)
 
-	g := c.guided(t, manualtest.Open(t, "most-nodes-are-lost.md"), "/etc/conclave/node.yaml", last.config())
+	g := c.guided(t, manualtest.Open(t, "recovery.md#quorum-lost"), "/etc/conclave/node.yaml", last.config())
 	g.line("sudo systemctl stop")
 	g.command = g.by("operator", g.line("conclave recover"))
 	c.admin.refuses(t, 1, "stop it first", g.command...)
@@ -125,7 +125,7 @@ func TestAllIsLost(t *testing.T) {
 	}
 
 	backup := filepath.Join(c.admin.dir, "nightly.backup")
-	g := c.guided(t, manualtest.Excerpt(t, "all-is-lost.md", "", "restore"), "nightly.backup", backup)
+	g := c.guided(t, manualtest.Excerpt(t, "recovery.md#cluster-lost", "", "restore"), "nightly.backup", backup)
 	c.admin.ok(t, g.by("operator", g.line("conclave backup verify"))...)
 	first, flags := c.bareMachine(t, "m1")
 	g.command = append(g.by("operator", g.line("conclave restore")), flags...)

@@ -66,7 +66,7 @@ type life struct {
 }
 
 func (l life) restarts() {
-	b := manualtest.Open(l.T, "restart.md")
+	b := manualtest.Open(l.T, "unseal.md#restart")
 	status := b.Args("status")
 	for i, n := range l.nodes {
 		eventually(l, 10*time.Second, "the others have its restart key", func() error {
@@ -124,7 +124,7 @@ func (l life) together(commands ...[]string) {
 }
 
 func (l life) rotates() {
-	b := manualtest.Open(l.T, "rotate-master.md")
+	b := manualtest.Open(l.T, "ceremonies.md#rotate-master")
 	before, after := filepath.Join(l.dir, "before.backup"), filepath.Join(l.dir, "after.backup")
 	l.admin.ok(l, "backup", "save", before)
 	l.together(b.Args("ceremony rotate-master", l.files...), b.Args("ceremony rotate-master", l.files...), b.Args("ceremony rotate-master", l.files...))
@@ -142,7 +142,7 @@ func (l life) rotates() {
 }
 
 func (l life) changesCustodians() {
-	b := manualtest.Open(l.T, "custodians.md")
+	b := manualtest.Open(l.T, "ceremonies.md#custodians")
 	next := func(begins string) []string { return b.Args(begins, l.files...) }
 	const change = "ceremony change-custodians"
 	l.admin.dir = l.TempDir()

@@ -176,7 +176,7 @@ func (c *cluster) secret(t *testing.T, name, content string) string {
 // found founds the cluster on the first node and starts it.
 func (c *ownCluster) found(t *testing.T, flags ...string) {
 	t.Helper()
-	o := c.admin.ok(t, append(manualtest.Says(t, "manual-setup.md", "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets), flags...)...)
+	o := c.admin.ok(t, append(manualtest.Says(t, "first-cluster.md#manual-setup", "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets), flags...)...)
 	for line := range strings.Lines(o.out) {
 		m := exportLine.FindStringSubmatch(strings.TrimSpace(line))
 		if m == nil {
@@ -204,7 +204,7 @@ func (c *ownCluster) joinRest(t *testing.T) {
 	t.Helper()
 	for _, n := range c.nodes[1:] {
 		path := filepath.Join(c.secrets, n.id+".token")
-		c.admin.ok(t, manualtest.Says(t, "manual-setup.md", "node token", "n2.token", path, "n2", n.id)...)
+		c.admin.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "node token", "n2.token", path, "n2", n.id)...)
 		mode(t, path, 0o600)
 		c.start(t, n)
 	}
@@ -246,19 +246,19 @@ func (c *ownCluster) genesis(t *testing.T) {
 	t.Helper()
 	desk := c.admin
 	desk.dir = t.TempDir()
-	desk.ok(t, manualtest.Says(t, "manual-setup.md", "ceremony invite")...)
+	desk.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony invite")...)
 	for _, name := range custodians {
-		desk.ok(t, slices.Concat(manualtest.Says(t, "manual-setup.md", "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
+		desk.ok(t, slices.Concat(manualtest.Says(t, "first-cluster.md#manual-setup", "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
 		move(t, filepath.Join(desk.dir, name+".identity"), c.custodian(name))
 		mode(t, c.custodian(name), 0o600)
 	}
-	desk.ok(t, manualtest.Says(t, "manual-setup.md", "ceremony generate --threshold")...)
+	desk.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony generate --threshold")...)
 	roster := c.admin.field(t, "roster_sha256", "ceremony", "status") // as they would read it to each other
 	outcomes := make([]outcome, len(custodians))
 	var parts sync.WaitGroup
 	for i, name := range custodians {
 		parts.Go(func() {
-			args := manualtest.Says(t, "manual-setup.md", "ceremony generate --identity", "alice.identity", c.custodian(name))
+			args := manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony generate --identity", "alice.identity", c.custodian(name))
 			args = append(args, "--roster", roster)
 			outcomes[i] = c.admin.at(c.nodes[i%len(c.nodes)].api).run(t, append(args, c.as(name)[2:]...)...)
 		})
@@ -284,9 +284,9 @@ func (c *ownCluster) unseal(t *testing.T, names ...string) {
 // start starts a node's server; its log and pid lie in its folder.
 func (c *ownCluster) start(t *testing.T, n *member) {
 	t.Helper()
-	args := manualtest.Says(t, "manual-setup.md", "server --config n2.yaml", "n2.yaml", n.config())
+	args := manualtest.Says(t, "first-cluster.md#manual-setup", "server --config n2.yaml", "n2.yaml", n.config())
 	if slices.Index(c.nodes, n) == 0 {
-		args = manualtest.Says(t, "manual-setup.md", "server --config n1.yaml", "n1.yaml", n.config())
+		args = manualtest.Says(t, "first-cluster.md#manual-setup", "server --config n1.yaml", "n1.yaml", n.config())
 	}
 	cmd := harness.Shell{Env: c.env}.Command(cmp.Or(n.program, program), args...)
 	s, err := harness.StartLogged(cmd, filepath.Join(n.dir, "server.log"))

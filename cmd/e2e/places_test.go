@@ -19,7 +19,7 @@ import (
 // TestTwoDatacenters sets up two datacenters and a witness as the manual says. The one from which the leader comes burns, and comes back; a program goes to the node that is near.
 func TestTwoDatacenters(t *testing.T) {
 	t.Parallel()
-	c, b := unplanned(t), manualtest.Open(t, "two-datacenters.md")
+	c, b := unplanned(t), manualtest.Open(t, "datacenters.md")
 	const seal = "persistent" // whoever comes back serves at once
 	for _, place := range []string{"north", "north", "south", "south"} {
 		c.plan(t, seal, func(d *nodeConfig) { d.Datacenter, d.PreferLeader = place, place == "north" })

@@ -150,7 +150,7 @@ func (c *ownCluster) lose(t *testing.T, n *member) {
 func (c *ownCluster) burned(t *testing.T, n *member) {
 	t.Helper()
 	c.lose(t, n)
-	b := manualtest.Open(t, "datacenter-lost.md")
+	b := manualtest.Open(t, "repair.md#datacenter-lost")
 	status := b.Args("status")
 	eventually(t, 30*time.Second, "status says who is missing", func() error {
 		if o := c.admin.run(t, status...); o.code != 0 || !regexp.MustCompile(n.id+` .*unreachable`).MatchString(o.out) {
@@ -159,7 +159,7 @@ func (c *ownCluster) burned(t *testing.T, n *member) {
 		return nil
 	})
 	c.admin.ok(t, b.Args("node remove", "n1", n.id)...)
-	b = manualtest.Excerpt(t, "machine-replaced.md", "node token", "")
+	b = manualtest.Excerpt(t, "repair.md#machine-replaced", "node token", "")
 	c.joinsAnew(t, n, b)
 }
 
@@ -167,7 +167,7 @@ func (c *ownCluster) burned(t *testing.T, n *member) {
 func (c *ownCluster) newMachine(t *testing.T, n *member) {
 	t.Helper()
 	c.lose(t, n)
-	b := manualtest.Open(t, "machine-replaced.md")
+	b := manualtest.Open(t, "repair.md#machine-replaced")
 	c.admin.ok(t, b.Args("node remove", "n3", n.id)...)
 	c.joinsAnew(t, n, b)
 }

@@ -40,7 +40,7 @@ func TestSealedUntilCustodiansCome(t *testing.T) {
 	c.admin.ok(t, "seal", "--reason", "the end of the day")
 	sealedEverywhere(t, c, m)
 	c.unseal(t, "bob")
-	page := manualtest.Excerpt(t, "manual-setup.md", "ceremony unseal", "")
+	page := manualtest.Excerpt(t, "first-cluster.md#manual-setup", "ceremony unseal", "")
 	c.admin.ok(t, append(page.Args("ceremony unseal", "alice.identity", c.custodian("alice")), c.as("alice")[2:]...)...)
 	c.serving(t, 20*time.Second)
 	for page.Peek() != "" {

@@ -122,7 +122,7 @@ func TestAllProtectionLevelsInOneCluster(t *testing.T) {
 	c.admin.refuses(t, 1, "this is a different TPM", "server", "--config", first.config())
 	move(t, first.data(), disk)
 
-	book := manualtest.Excerpt(t, "all-is-lost.md", "restore", "")
+	book := manualtest.Excerpt(t, "recovery.md#cluster-lost", "restore", "")
 	c.nodes, c.admin = c.nodes[:1], c.admin.at(first.api)
 	c.answered(t, book, c.admin.ok(t, book.Args("restore", "n1.yaml", first.config())...), "--give-up", "m1,m2,m3")
 	c.admin.ok(t, book.Args("restore", "n1.yaml", first.config())...)
@@ -151,7 +151,7 @@ func TestThePageOnSealedKeystores(t *testing.T) {
 	c := unplanned(t)
 	c.env = env
 	n := c.plan(t, "", func(*nodeConfig) {})
-	page := manualtest.Open(t, "sealed-keystore.md", "/dev/tpmrm0", socket, "/usr/lib/vendor/pkcs11.so", module, "n1.yaml", n.config())
+	page := manualtest.Open(t, "devices.md#sealed-keystore", "/dev/tpmrm0", socket, "/usr/lib/vendor/pkcs11.so", module, "n1.yaml", n.config())
 	old, err := releases.Level1.Program(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -96,7 +96,7 @@ func newCollector(t *testing.T) *collector {
 		return regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(manualtest.Markdown(t, page))[1]
 	}
 	r.settings = strings.NewReplacer("/etc/conclave", r.dir, "/var/log/conclave", r.dir, "https://siem.example.com", server.URL).
-		Replace(yaml("alerts.md") + strings.TrimPrefix(yaml("siem.md"), "webhooks:\n"))
+		Replace(yaml("monitoring.md#alerts") + strings.TrimPrefix(yaml("siem.md#ocsf"), "webhooks:\n"))
 	return r
 }
 
@@ -147,7 +147,7 @@ func TestSIEM(t *testing.T) {
 	c := r.cluster(t, 1)
 	n := c.nodes[0]
 	sign := func(key string) []string { return []string{"sign", key, "--in", file(t, []byte(key))} }
-	c.admin.ok(t, manualtest.Says(t, "siem.md", "class create")...)
+	c.admin.ok(t, manualtest.Says(t, "siem.md#ocsf", "class create")...)
 	for _, class := range []string{"standard", "watched"} {
 		c.admin.ok(t, "key", "create", class, "--algorithm", "ed25519", "--class", class)
 		c.admin.ok(t, sign(class)...)
@@ -163,7 +163,7 @@ func TestSIEM(t *testing.T) {
 	}
 	const reason = `"},{"type_uid":1,"é\`
 	c.admin.ok(t, "key", "suspend", "standard", "--reason", reason)
-	for _, command := range [][]string{manualtest.Says(t, "siem.md", "status"), manualtest.Says(t, "siem.md", "doctor")} {
+	for _, command := range [][]string{manualtest.Says(t, "siem.md#ocsf", "status"), manualtest.Says(t, "siem.md#ocsf", "doctor")} {
 		eventually(t, time.Minute, command[0]+" warns", func() error {
 			o := c.admin.run(t, command...)
 			if !regexp.MustCompile(`(?s)webhook\s+receiver\s+siem.*answered\s+503`).MatchString(o.out + o.errors) {
@@ -208,7 +208,7 @@ func TestAlerts(t *testing.T) {
 	shows := func(who caller, want string) {
 		t.Helper()
 		eventually(t, time.Minute, "alerts: "+want, func() error {
-			o := who.run(t, manualtest.Says(t, "alerts.md", "alerts -o")...)
+			o := who.run(t, manualtest.Says(t, "monitoring.md#alerts", "alerts -o")...)
 			var doc struct{ Alerts []struct{ Name, Node string } }
 			if err := json.Unmarshal([]byte(o.out), &doc); err != nil {
 				return errors.New(o.String())
@@ -235,7 +235,7 @@ func TestAlerts(t *testing.T) {
 	admin.exits(t, 5, "key", "deactivate", "secret-name", "--reason", "old", "--yes", "-o", "json").decode(t, &opened)
 	shows(admin, "[{approvals-waiting } {keys-ending } {refusals-repeated m2}]")
 	shows(olga, "[]")
-	if err := errors.Join(admin.exits(t, 11, manualtest.Says(t, "alerts.md", "alerts")...).has("next: conclave request list"), admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
+	if err := errors.Join(admin.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts")...).has("next: conclave request list"), admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
 		t.Error(err)
 	}
 	r.gets(t, "the request", func(e ocsfEvent) bool { return e.Finding.Title == "approvals-waiting" })
@@ -247,7 +247,7 @@ func TestAlerts(t *testing.T) {
 	admin.ok(t, "seal", "--yes")
 	c.stop(t, c.nodes[1])
 	shows(admin, "[{no-node-serves } {node-alone m1} {keys-ending } {node-gone }]")
-	if o := olga.exits(t, 11, manualtest.Says(t, "alerts.md", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
+	if o := olga.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
 		t.Errorf("the critical ones are: %s", o)
 	}
 	r.gets(t, "the lonely node", func(e ocsfEvent) bool { return e.Finding.Title == "node-alone" })

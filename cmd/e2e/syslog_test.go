@@ -43,7 +43,7 @@ func newRsyslog(t *testing.T) *rsyslog {
 	}
 	host, port, _ := net.SplitHostPort(addr)
 	page := strings.NewReplacer("/etc/tls", r.dir, "/var/log", r.dir, "siem.example.com:6514", addr, `port="6514"`, fmt.Sprintf("address=%q port=%q", host, port), "10s", "1s").
-		Replace(manualtest.Markdown(t, "syslog.md"))
+		Replace(manualtest.Markdown(t, "siem.md#syslog"))
 	blocks := regexp.MustCompile("(?s)```(?:yaml|rsyslog)\n(.*?)```").FindAllStringSubmatch(page, 2)
 	r.settings = blocks[0][1]
 	if err := os.WriteFile(filepath.Join(r.dir, "conf"), []byte(blocks[1][1]), 0o600); err != nil {
@@ -110,14 +110,14 @@ func TestSyslog(t *testing.T) {
 	warns := func(want bool) {
 		t.Helper()
 		eventually(t, time.Minute, "the warning", func() error {
-			if o := c.admin.run(t, manualtest.Says(t, "syslog.md", "status")...); o.out == "" || strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
+			if o := c.admin.run(t, manualtest.Says(t, "siem.md#syslog", "status")...); o.out == "" || strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
 				return errors.New(o.String())
 			}
 			return nil
 		})
 	}
 	sign := func(key string) []string { return []string{"sign", key, "--in", file(t, []byte(key))} }
-	c.admin.ok(t, manualtest.Says(t, "syslog.md", "class create")...)
+	c.admin.ok(t, manualtest.Says(t, "siem.md#syslog", "class create")...)
 	for _, class := range []string{"standard", "low", "watched"} {
 		c.admin.ok(t, "key", "create", class, "--algorithm", "ed25519", "--class", class)
 		c.admin.ok(t, sign(class)...)

@@ -14,7 +14,7 @@ import (
 // TestHotWallet runs the guide's examples.
 func TestHotWallet(t *testing.T) {
 	t.Parallel()
-	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "hot-wallet.md")
+	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "wallets.md")
 	admin := p.who("")
 	p.write("rules.yaml", b.Take("yaml"))
 	p.write("btc.yaml", b.Take("yaml"))

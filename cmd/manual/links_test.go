@@ -19,7 +19,7 @@ func TestTheContentsListEveryPageOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := map[string]bool{}
-	for _, p := range manual.Pages() {
+	for _, p := range manual.Topics() {
 		for _, name := range append(p.Aliases, p.Topic) {
 			if named[name] {
 				t.Errorf("the topic %s leads to two pages", name)
@@ -36,7 +36,9 @@ func TestTheContentsListEveryPageOnce(t *testing.T) {
 		from-vault helm import-export jwt kubernetes last-administrator limits load login machine-replaced machine-stolen
 		migrate minutes monitoring most-nodes-are-lost move-from-vault new-custodian onboarding paper pins pkcs11 programs
 		reports rest restart rotate-master settings siem sign-deb sign-jar sign-release sign-windows sops ssh ssh-certificates
-		stolen-key syslog tokens two-datacenters unseal upgrade use-keys vault-api vault-pki`
+		stolen-key syslog tokens two-datacenters unseal upgrade use-keys vault-api vault-pki
+		aws-kms aws-xks contexts hot-wallet kmip load-balancer manual-setup mariadb passkeys policy providers sealed-keystore sign-code
+		tang vault-parameters wallet-clients wallet-recovery wallet-rules`
 	for topic := range strings.FieldsSeq(released) {
 		if !named[topic] {
 			t.Errorf("conclave help %s no longer works: add it to docs.Aliases", topic)
@@ -85,9 +87,8 @@ func prose(t *testing.T, path string) string {
 
 // anchors returns the names that GitHub gives to the headings of a text.
 func anchors(text string) (names []string) {
-	punctuation := regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(text, -1) {
-		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-"))
+		names = append(names, manual.Anchor(heading[1]))
 	}
 	return names
 }

@@ -8,27 +8,32 @@ package manual
 
 import (
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/conclave-vault/conclave/docs"
 )
 
-// Page is one page of the manual.
+// Page is one page of the manual, or a part of one that is a topic too.
 type Page struct {
 	Topic   string   // its name for "conclave help"
 	Aliases []string // other names that lead to it
 	Section string
 	Path    string // within the folder docs
 	Title   string
+	Parts   []Page
+	Within  string // for a part, the topic of its page
 	text    string
+	own     string // the text outside the parts
 }
 
 // Pages returns the manual in reading order.
-func Pages() []Page {
+func Pages() []Page { return slices.Clone(pages()) }
+
+var pages = sync.OnceValue(func() []Page {
 	var all []Page
 	for _, section := range docs.Contents {
 		for _, topic := range section.Topics {
@@ -39,29 +44,38 @@ func Pages() []Page {
 			}
 			p.text = string(text)
 			p.Title, _, _ = strings.Cut(strings.TrimPrefix(p.text, "# "), "\n")
-			p.Aliases = slices.DeleteFunc(slices.Sorted(maps.Keys(docs.Aliases)), func(old string) bool { return docs.Aliases[old] != topic })
+			p.Aliases = aliasesOf(topic)
+			p.findParts()
 			all = append(all, p)
 		}
 	}
 	return all
+})
+
+func aliasesOf(topic string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(docs.Aliases)), func(old string) bool { return docs.Aliases[old] != topic })
 }
 
-// Markdown is the page as it is written.
-func (p Page) Markdown() string { return p.text }
+// Markdown is the page as it is written, without its parts.
+func (p Page) Markdown() string { return p.own }
 
 // Text is the page for a terminal of so many columns.
 func (p Page) Text(columns int) string {
-	w := writer{columns: columns}
+	w := writer{columns: columns, page: p}
 	for line := range strings.Lines(p.text) {
 		w.line(strings.TrimRight(line, "\n"))
 	}
 	w.flush()
+	if p.Within != "" {
+		return strings.TrimRight(w.out.String(), "\n") + "\n\nThis is a section of: conclave help " + p.Within + "\n"
+	}
 	return w.out.String()
 }
 
 // writer collects the lines of a paragraph, an item or a row until they end.
 type writer struct {
 	out     strings.Builder
+	page    Page
 	columns int
 	words   []string
 	first   string // before the first line,
@@ -183,16 +197,18 @@ func (w *writer) flush() {
 	}
 	text := link.ReplaceAllStringFunc(strings.Join(w.words, " "), func(l string) string {
 		parts := link.FindStringSubmatch(l)
-		file, _, _ := strings.Cut(parts[2], "#")
+		file, anchor, _ := strings.Cut(parts[2], "#")
+		if file == "" && w.page.Within != "" && !w.page.hasHeading(anchor) {
+			file = w.page.Path
+		}
 		source, outside := strings.CutPrefix(file, "../../")
-		topic, page := strings.CutSuffix(path.Base(file), ".md")
 		switch {
 		case file == "":
 			return parts[1]
 		case outside:
 			return parts[1] + " (" + source + " in the source)"
-		case page && !strings.Contains(file, ":"):
-			return parts[1] + " (conclave help " + topic + ")"
+		case strings.HasSuffix(file, ".md") && !strings.Contains(file, ":"):
+			return parts[1] + " (conclave help " + topicAt(file, anchor) + ")"
 		}
 		return parts[1] + " (" + parts[2] + ")"
 	})

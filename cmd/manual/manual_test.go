@@ -17,7 +17,7 @@ func TestPagesFitATerminal(t *testing.T) {
 	if len(topics) < 10 {
 		t.Fatalf("there are %d pages", len(topics))
 	}
-	for _, p := range Pages() {
+	for _, p := range Topics() {
 		if p.Title == "" || strings.HasPrefix(p.Title, "#") {
 			t.Errorf("%s has the title %q", p.Topic, p.Title)
 		}
@@ -92,5 +92,23 @@ sleep).
 `
 	if got := p.Text(18); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestAPartIsATopicOfItsOwn(t *testing.T) {
+	const part = "## Free space\n<!-- topic: space -->\n\n[First](#stop), [then](#check).\n\n### Check\n\nx\n\n"
+	p := Page{Topic: "fix", Path: "operations/fix.md", text: "# Fix\n\n" + part + "## Stop\n"}
+	p.findParts()
+	if len(p.Parts) != 1 || p.Parts[0].Topic != "space" || p.Parts[0].Markdown() != part || p.Markdown() != "# Fix\n\n## Stop\n" {
+		t.Fatalf("%+v", p)
+	}
+	want := "Free space\n----------\n\nFirst (conclave help fix), then.\n\nCheck\n-----\n\nx\n\nThis is a section of: conclave help fix\n"
+	if got := p.Parts[0].Text(80); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	for _, part := range Topics() {
+		if got := topicAt(part.Path, Anchor(part.Title)); got != part.Topic {
+			t.Errorf("a link to the heading of %s leads to %s", part.Topic, got)
+		}
 	}
 }

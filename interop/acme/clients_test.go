@@ -90,7 +90,7 @@ func TestDehydratedLegoAndCaddy(t *testing.T) {
 		"acme.example.com", "localhost", "acme2.example.com:8443", "localhost:9443", "--listen :", "--listen 127.0.0.1:",
 		"10.0.0.53", "127.0.0.1", "conclave-acme --", "exec " + program + " --",
 	}
-	page := c.Page(t, "acme.md", here...)
+	page := c.Page(t, "ca.md#acme", here...)
 	page.Next("ca create")
 	for range 3 { // TestCertbot runs these
 		page.Take("")
@@ -149,7 +149,7 @@ func TestDehydratedLegoAndCaddy(t *testing.T) {
 
 	orderWithAnEnd(t, c)
 
-	_, site, _ := strings.Cut(manualtest.Markdown(t, "acme.md"), "```caddyfile\n")
+	_, site, _ := strings.Cut(manualtest.Markdown(t, "ca.md#acme"), "```caddyfile\n")
 	site, _, _ = strings.Cut(site, "```")
 	site = strings.NewReplacer(append(here, "trusted_roots", "disable_http_challenge\ntrusted_roots")...).Replace(site)
 	if err := os.WriteFile(filepath.Join(c.Dir, "Caddyfile"), []byte(caddyOptions+site), 0o600); err != nil {

@@ -32,7 +32,7 @@ type endpoint struct {
 
 func setUp(t *testing.T) (endpoint, *manualtest.Page) {
 	c := rig.Start(t)
-	e, page := endpoint{c, c.Balancer(t)}, manualtest.Excerpt(t, "aws-kms.md", "", "key create shop/sops")
+	e, page := endpoint{c, c.Balancer(t)}, manualtest.Excerpt(t, "aws.md#aws-kms", "", "key create shop/sops")
 	e.play(t, page.Take(""))
 	return e, page
 }
@@ -126,7 +126,7 @@ func TestSOPS(t *testing.T) {
 	}
 	e := only(t)
 	e.Install(t, "sops")
-	page := manualtest.Excerpt(t, "aws-kms.md", "key create shop/sops", "key create shop/release")
+	page := manualtest.Excerpt(t, "aws.md#aws-kms", "key create shop/sops", "key create shop/release")
 	says(t, e.play(t, page.Take("")), "password: correct horse")
 	if kept := e.Run(t, "cat secrets.yaml"); strings.Contains(kept, "horse") {
 		t.Errorf("the file has:\n%s", kept)
@@ -142,7 +142,7 @@ func TestCosign(t *testing.T) {
 	}
 	e := only(t)
 	e.Install(t, "cosign")
-	e.play(t, manualtest.Excerpt(t, "aws-kms.md", "key create shop/release", "").Take(""))
+	e.play(t, manualtest.Excerpt(t, "aws.md#aws-kms", "key create shop/release", "").Take(""))
 	says(t, e.Run(t, "cat release.pub"), strings.TrimSpace(e.Run(t, "conclave key public shop/release")))
 	e.Refuses(t, "echo changed >release.txt; cosign verify-blob --key release.pub --insecure-ignore-tlog --bundle release.bundle release.txt")
 }

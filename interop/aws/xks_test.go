@@ -18,7 +18,7 @@ func TestAnExternalKeyStore(t *testing.T) {
 		return
 	}
 	c := rig.Start(t)
-	page, node := c.Page(t, "aws-xks.md", "/etc/conclave", c.Dir), c.Nodes[2]
+	page, node := c.Page(t, "aws.md#aws-xks", "/etc/conclave", c.Dir), c.Nodes[2]
 	c.Run(t, certify)
 	settings := page.Take("yaml")
 	c.Configure(t, func(rig.Node) string { return settings }, node)

@@ -28,7 +28,7 @@ func TestClientsSeeNoFailureThroughHAProxy(t *testing.T) {
 	for i, n := range c.Nodes {
 		here = append(here, fmt.Sprintf("10.0.0.%d:7443", i+1), n.API, fmt.Sprintf("10.0.0.%d:5696", i+1), n.KMIP)
 	}
-	page := manualtest.Open(t, "load-balancer.md", here...)
+	page := manualtest.Open(t, "datacenters.md#load-balancer", here...)
 
 	names := page.Take("yaml")
 	for _, n := range c.Nodes {

@@ -63,7 +63,7 @@ func kubernetes(t *testing.T, provider *oidctest.Provider) *controller.Context {
 func TestThePageOnVaultsPKI(t *testing.T) {
 	c, provider := rig.Start(t), oidctest.Start(t)
 	must(0, os.WriteFile(filepath.Join(c.Dir, "k8s-ca.crt"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: provider.Certificate().Raw}), 0o600))(t)
-	page := c.Page(t, "vault-pki.md", "https://conclave.example.com:8200", c.Balancer(t), "https://k8s.example.com", provider.URL,
+	page := c.Page(t, "vault-api.md#vault-pki", "https://conclave.example.com:8200", c.Balancer(t), "https://k8s.example.com", provider.URL,
 		"CACERT_IN_BASE64", base64.StdEncoding.EncodeToString(must(os.ReadFile(c.CACert))(t)))
 	page.Next("template set")
 	says(t, page.Next("sign/web"), "www.crt: OK")

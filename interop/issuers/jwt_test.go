@@ -18,7 +18,7 @@ func TestThePageOnJWTs(t *testing.T) {
 	const asShop = " --cert shop.crt --key shop.key"
 	address := c.Balancer(t)
 	issuer := address + "/ca/id/services"
-	page := c.Page(t, "jwt.md", "https://vault.example.com", address, "   # as shop", asShop)
+	page := c.Page(t, "ca.md#jwt", "https://vault.example.com", address, "   # as shop", asShop)
 	ctx := oidc.ClientContext(t.Context(), &http.Client{Transport: &http.Transport{TLSClientConfig: c.TLS(t), DisableKeepAlives: true}})
 	fresh := func(audience string) (v *oidc.IDTokenVerifier) {
 		t.Helper()

@@ -22,7 +22,7 @@ func says(t *testing.T, got, want string) {
 func TestThePageOnKMIP(t *testing.T) {
 	t.Parallel()
 	c := rig.Start(t, "--nodes", "1")
-	page := c.Page(t, "kmip.md")
+	page := c.Page(t, "storage.md#kmip")
 	says(t, page.Next("--for mysql"), `"client_key": "`+c.Dir+`/orders-db/orders-db.key"`)
 	page.Next("orders-replica")
 	says(t, page.Next("kmip create"), "rgw_crypt_kmip_addr = "+c.Nodes[0].KMIP)

@@ -138,7 +138,7 @@ func TestTheNotesSayWhatThePageSays(t *testing.T) {
 	t.Parallel()
 	s := rig.NewShell(t)
 	s.Install(t, "helm")
-	page, err := os.ReadFile(filepath.Join(rig.Root(), "docs", "operations", "helm.md"))
+	page, err := os.ReadFile(filepath.Join(rig.Root(), "docs", "operations", "containers.md#helm"))
 	must(t, err)
 	_, notes, _ := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client"), "NOTES:")
 	notes, _, _ = strings.Cut(notes, "\n4. ")
@@ -248,7 +248,7 @@ func TestTheChartRuns(t *testing.T) {
 	testdata, err := filepath.Abs("testdata")
 	must(t, err)
 	s.Run(t, fmt.Sprintf(`export KUBE=%s KUBE_ID=%s REAL_HELM=%s PATH="%s:%[1]s/bin:$PATH"`, r.dir, r.id, rig.Tool(t, "helm"), testdata))
-	page := s.Page(t, "helm.md", "scripts/package/helm", chart, "registry.example/conclave", r.id, "127.0.0.1:7443", r.api)
+	page := s.Page(t, "containers.md#helm", "scripts/package/helm", chart, "registry.example/conclave", r.id, "127.0.0.1:7443", r.api)
 	decrypts := func() {
 		t.Helper()
 		must(t, says("hello")(s.Try("conclave decrypt k --in sealed --out -")))

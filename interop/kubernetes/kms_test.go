@@ -79,7 +79,7 @@ func (a *apiServer) reads(stored []byte, wantStale bool) error {
 // Not parallel: it sets the API server's clock.
 func TestThePage(t *testing.T) {
 	k, c := newKubelet(t), rig.Start(t)
-	page := c.Page(t, "kubernetes.md", "/etc/kubernetes", c.Dir, "/run/conclave-kms", c.Dir+"/run", "registry.example/conclave", k.id,
+	page := c.Page(t, "secrets.md#kubernetes", "/etc/kubernetes", c.Dir, "/run/conclave-kms", c.Dir+"/run", "registry.example/conclave", k.id,
 		"10.0.0.1:7443,10.0.0.2:7443,10.0.0.3:7443", c.Getenv("CONCLAVE_ADDR"))
 	page.Next("pki issue")
 	pod := decode(t, page.Take("yaml"))[0].(*corev1.Pod)

@@ -39,7 +39,7 @@ func TestThePageOnProviders(t *testing.T) {
 	write(t, c.Dir, "message", "hello")
 	standIn, keys := p.URL+" --ca k8s-ca.crt", p.URL+"/keys"
 	c.Run(t, "curl -sSf --cacert k8s-ca.crt -o jwks.json "+keys)
-	page := c.Page(t, "providers.md", "CLIENT-ID", oidctest.ClientID, "https://API-SERVER/openid/v1/jwks", keys,
+	page := c.Page(t, "login.md#providers", "CLIENT-ID", oidctest.ClientID, "https://API-SERVER/openid/v1/jwks", keys,
 		"https://login.microsoftonline.com/TENANT-ID/v2.0", standIn, "https://ORG.okta.com", standIn, "https://HOST/realms/REALM", standIn,
 		"--preset google", "--preset google --issuer "+standIn, "--preset github", "--preset github --issuer "+standIn,
 		"--preset gitlab", "--preset gitlab --issuer "+standIn, "https://GLEWLWYD", g.url, "http://127.0.0.1:8250/callback", g.redirect)

@@ -108,7 +108,7 @@ func at(n rig.Node) string {
 
 func TestMariaDB(t *testing.T) {
 	c := rig.Start(t)
-	page, db := c.Page(t, "mariadb.md"), newServer(t, c.Shell)
+	page, db := c.Page(t, "storage.md#mariadb"), newServer(t, c.Shell)
 	c.Leader(t)
 	page.Next("--for mariadb")
 	page.Next("kmip create 7")

@@ -34,7 +34,7 @@ func TestThePagesOnReleases(t *testing.T) {
 	c := rig.Start(t)
 	c.Install(t, "cosign")
 	r := &release{Cluster: c}
-	page := c.Page(t, "sign-release.md")
+	page := c.Page(t, "sign-software.md#sign-release")
 	page.Next("key create")
 	r.moveIn(t)
 	page.In(r.build).Next("--wait-for-approval")
@@ -196,7 +196,7 @@ func (r *release) try(t *testing.T, s signing, verify func()) {
 }
 
 func (r *release) code(t *testing.T) {
-	page := r.build.Page(t, "sign-code.md")
+	page := r.build.Page(t, "sign-software.md#sign-code")
 	r.jar(t, page)
 	r.windows(t, page)
 }
@@ -240,7 +240,7 @@ func (r *release) deb(t *testing.T) {
 	user := rig.NewShell(t) // whose home stands for the root of his machine
 	user.Run(t, `mkdir -p etc/apt/{sources.list.d,apt.conf.d,preferences.d} var/lib/{apt/lists/partial,dpkg} var/cache/apt/archives/partial; touch var/lib/dpkg/status
 		echo "Dir \"$HOME\"; APT::Sandbox::User \"$(id -un)\";" >apt.conf; export APT_CONFIG=$HOME/apt.conf`)
-	page := r.build.Page(t, "sign-deb.md", "https://apt.example.com", server.URL, "/etc/", "$HOME/etc/", "/usr/share/", "$HOME/usr/share/", "debsig-verify app", "debsig-verify --root $HOME app")
+	page := r.build.Page(t, "sign-software.md#sign-deb", "https://apt.example.com", server.URL, "/etc/", "$HOME/etc/", "/usr/share/", "$HOME/usr/share/", "debsig-verify app", "debsig-verify --root $HOME app")
 	r.approved(t, page.Take(""), page.Take(""))
 	user.Run(t, "cp "+r.build.Dir+"/example.asc .")
 	page.Next("WHEN")
@@ -276,7 +276,7 @@ func (r *release) image(t *testing.T) {
 	}
 	good, evil := push("1"), push("2")
 	const verify = "cosign verify --key cosign.pub --insecure-ignore-tlog "
-	page := r.Page(t, "cosign.md", "https://conclave.example.com:8200", r.Balancer(t), "registry.example.com/app@DIGEST", good)
+	page := r.Page(t, "sign-software.md#cosign", "https://conclave.example.com:8200", r.Balancer(t), "registry.example.com/app@DIGEST", good)
 	page.Next("key create")
 	r.both(t, page.Take(""))
 	page.In(r.build).Next("public-key")

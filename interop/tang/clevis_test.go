@@ -15,7 +15,7 @@ func TestClevis(t *testing.T) {
 		return
 	}
 	c := rig.Start(t, "--hsm softhsm,soft,softhsm")
-	page := c.Page(t, "tang.md", "10.1.2.0/24", "127.0.0.0/8", "/dev/sda3", "disk.img")
+	page := c.Page(t, "storage.md#tang", "10.1.2.0/24", "127.0.0.0/8", "/dev/sda3", "disk.img")
 	c.Run(t, "export PATH=$PATH:/sbin CURL_CA_BUNDLE=$CONCLAVE_CACERT")
 
 	c.Run(t, "conclave tang create laptop -o json >laptop.json")

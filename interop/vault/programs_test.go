@@ -27,7 +27,7 @@ func TestSOPS(t *testing.T) {
 	t.Parallel()
 	c := rig.Start(t)
 	c.Install(t, "sops")
-	page := c.Page(t, "sops.md", example, c.Balancer(t))
+	page := c.Page(t, "secrets.md#sops", example, c.Balancer(t))
 	c.Run(t, "git init -q; git config user.name Kim; git config user.email kim@example.com")
 	page.Next("key create")
 	save(t, c.Shell, ".sops.yaml", page.Take("yaml"))

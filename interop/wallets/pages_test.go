@@ -82,7 +82,7 @@ var (
 // prepareRecovery saves a backup and the page's configuration.
 func (c cluster) prepareRecovery() {
 	c.Run(c.t, "conclave backup save monday.backup")
-	c.write("spare.yaml", spareConfig.FindStringSubmatch(manualtest.Markdown(c.t, "wallet-recovery.md"))[1])
+	c.write("spare.yaml", spareConfig.FindStringSubmatch(manualtest.Markdown(c.t, "wallets.md#wallet-recovery"))[1])
 }
 
 // answer has alice and bob answer request.txt with a command that is written for alice.
@@ -122,7 +122,7 @@ func TestThePageOnWalletRecovery(t *testing.T) {
 	c.create("create single --chain bitcoin", bitcoinRules)
 	c.create("create taproot --chain bitcoin --script taproot --hd", bitcoinRules)
 	c.prepareRecovery()
-	page := c.Page(t, "wallet-recovery.md")
+	page := c.Page(t, "wallets.md#wallet-recovery")
 	page.Next("--reason")
 	if shown := c.answer(page.Take("")); !strings.Contains(shown, "wallet       treasury/hot") || strings.Contains(shown, "rehearsal") {
 		t.Errorf("the custodians read:\n%s", shown)

@@ -77,7 +77,7 @@ part two-leaders "a staged election catches a program that can elect two leaders
 part_two-leaders() { ./scripts/planted.sh raft; }
 
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" tier=changed slice=12 \
-  package=interop/wallets pages="wallet-clients wallet-recovery" install="jq electrum" \
+  package=interop/wallets pages="wallet-clients wallets" install="jq electrum" \
   covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
 ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 
@@ -85,7 +85,7 @@ part withdrawals "the example service pays each withdrawal once on geth's chain,
   package=interop/wallets/withdrawals files='interop/wallets/go\.' covers='(fsm|transport|vault)/.*wallet fsm/spends'
 
 part solana "solana-go builds and verifies what Solana wallets sign, and reads their recovered keys" tier=changed slice=12 \
-  package=interop/wallets/solana pages="wallet-clients wallet-recovery" files='interop/wallets/go\.' \
+  package=interop/wallets/solana pages="wallet-clients wallets" files='interop/wallets/go\.' \
   covers='vault/wallet/(solana|chain|hd)/ cmd/internal/(commands/wallet/|recovery/wallets)'
 
 # The tests of packages, in their other forms.
@@ -194,17 +194,17 @@ part_full() {
   gotest ./fsm -run '^$' -bench Scale -benchtime 1x
 }
 
-part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices pins' \
+part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
 part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" slice=29 package=cmd/e2e \
   files='hsm/pkcs11/(patience|supervise)\.go cmd/internal/node/hung\.go vault/custody/seal/exit\.go' tests=TestAHungModuleEndsItsNode
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
   covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
-  pages='custodians restart rotate-master manual-setup minutes new-custodian paper datacenter-lost machine-replaced upgrade'
+  pages='ceremonies unseal first-cluster new-custodian repair upgrade'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
   package=cmd/e2e covers='cmd/internal/commands/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
-  pages='tokens compliance two-datacenters audit'
+  pages='credentials reports datacenters audit'
 
 part upgrade-softhsm "the same upgrade on PKCS #11 devices" slice=4 files="$releases" covers='hsm/pkcs11/'
 part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
@@ -223,7 +223,7 @@ part_older() {
 part guards "the compatibility checks catch five planted breaks" slice=5 lane=back files='scripts/planted\.sh'
 part_guards() { ./scripts/planted.sh compatibility; }
 
-part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/e2e/migrate pages=migrate \
+part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/e2e/migrate pages=upgrade \
   covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
 
 part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \

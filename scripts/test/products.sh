@@ -38,58 +38,58 @@ part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rul
   package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
   covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
 part rsyslog "rsyslog receives every record, although it is killed" slice=18 \
-  package=cmd/e2e tests="TestSyslog" pages="syslog" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
+  package=cmd/e2e tests="TestSyslog" pages="siem" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
   covers="vault/audit/feed/ vault/audit/usage/ cmd/internal/node/feeds"
 part rclone "rclone keeps an archive of the logs" slice=18 \
-  package=cmd/e2e tests="TestArchive" pages="archive at-rest" install="rclone" \
+  package=cmd/e2e tests="TestArchive" pages="audit backup" install="rclone" \
   covers="vault/audit/archive/ vault/audit/segment/ vault/audit/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
 part restic "restic stores scheduled backups, and lets old ones expire" slice=18 \
   package=cmd/internal/autobackup tests="TestRestic" pages="backup" install="restic" covers="cmd/internal/autobackup/"
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" slice=18 \
-  package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="sealed-keystore" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
+  package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="devices" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
   covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"
 part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and approves, and a Windows client uses keys" slice=8 \
   package=cmd/e2e tests="TestAWindowsUser" pages="install" \
   install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
   covers="vault/system/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
 part certbot "certbot gets certificates from conclave-acme" slice=19 \
-  package=interop/acme tests="TestCertbot" pages="acme" install="certbot" covers="cmd/conclave-acme/ $issuer"
+  package=interop/acme tests="TestCertbot" pages="ca" install="certbot" covers="cmd/conclave-acme/ $issuer"
 part acme-clients "dehydrated, lego and Caddy renew by every challenge, although an ACME server restarts or is lost" slice=19 \
-  package=interop/acme tests="TestDehydratedLegoAndCaddy" pages="acme" covers="cmd/conclave-acme/ $issuer" \
+  package=interop/acme tests="TestDehydratedLegoAndCaddy" pages="ca" covers="cmd/conclave-acme/ $issuer" \
   install="iproute2:ip bsdextrautils:hexdump $knot_libraries" unpack="dehydrated lego caddy knot:knotd"
 part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" slice=20 \
-  package=interop/certmanager pages="vault-pki" install="jq" covers="$transit vault/identity/oidc/"
+  package=interop/certmanager pages="vault-api" install="jq" covers="$transit vault/identity/oidc/"
 part browser "the driver of Chromium finds the faults that are planted in pages" slice=21 \
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" slice=21 \
-  package=interop/console pages="console passkeys" install="$chromium jq" \
+  package=interop/console pages="console approvals" install="$chromium jq" \
   covers="transport/console/ fsm/passkey fsm/warrant/assertion vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" slice=21 \
-  package=interop/logins pages="providers" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
+  package=interop/logins pages="login" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
   covers="vault/identity/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
 part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" slice=19 \
   package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
   install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/credentials/renew"
 part jwt "go-oidc verifies the tokens that a cluster issues" slice=19 \
-  package=interop/issuers tests="TestThePageOnJWTs" pages="jwt" covers="$issuer transport/publish/"
+  package=interop/issuers tests="TestThePageOnJWTs" pages="ca" covers="$issuer transport/publish/"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" slice=19 \
-  package=interop/issuers tests="TestThePageOnSSHCertificates" pages="ssh-certificates" \
+  package=interop/issuers tests="TestThePageOnSSHCertificates" pages="ssh" \
   install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
 part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" slice=22 \
   package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
-  containers="TestThePage" pages="kubernetes" covers="transport/kms/ cmd/internal/commands/integrations/kms Dockerfile scripts/image.sh"
+  containers="TestThePage" pages="secrets" covers="transport/kms/ cmd/internal/commands/integrations/kms Dockerfile scripts/image.sh"
 part helm "Helm installs the chart, and its pods form a cluster" slice=23 \
   package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
-  pages="helm" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
+  pages="containers" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
 part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" slice=24 \
   package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
   pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" slice=25 \
-  package=interop/pkcs11 tests="TestThePagesOnReleases" pages="cosign sign-release sign-code sign-deb" tools="cosign" \
+  package=interop/pkcs11 tests="TestThePagesOnReleases" pages="sign-software" tools="cosign" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
   covers="$p11 $transit cmd/internal/commands/keys/openpgp cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" slice=24 \
-  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" pages="kmip" covers="$kmip" \
+  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" pages="storage" covers="$kmip" \
   install="jq sqlite3 $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
 part kmip-clients "OpenSSL accepts appliances' certificates; kmip-go and OpenBao's seal encrypt by KMIP" slice=24 \
   package=interop/kmip tests="TestKMIPGo TestOpenBaosSeal TestAppliances TestAReplicaKeepsTheAlert" install="jq openssl $pykmip" \
@@ -98,22 +98,22 @@ part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a
   package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
 part sops "SOPS keeps secrets in a git repository" slice=26 \
-  package=interop/vault tests="TestSOPS" pages="sops" tools="sops" covers="$transit"
+  package=interop/vault tests="TestSOPS" pages="secrets" tools="sops" covers="$transit"
 part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" slice=12 \
-  package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws-kms aws-xks" covers="$aws" \
+  package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws" covers="$aws" \
   install="jq iproute2:ip awscli:/usr/bin/aws $boto3"
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" slice=12 \
-  package=interop/balancer pages="load-balancer" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
+  package=interop/balancer pages="datacenters" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
   covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/identity/members/hosts"
 part programs "hvac, boto3, curl and Java run the examples for applications, also through the agent's port" slice=12 \
   package=interop/programs pages="programs" install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3" \
   covers="transport/agent/ cmd/internal/commands/integrations/agent"
 part aws-sops "SOPS encrypts through the AWS KMS API" slice=26 \
-  package=interop/aws tests="TestSOPS" pages="aws-kms" tools="sops" install="iproute2:ip" covers="$aws"
+  package=interop/aws tests="TestSOPS" pages="aws" tools="sops" install="iproute2:ip" covers="$aws"
 part aws-cosign "cosign signs through the AWS KMS API" slice=25 \
-  package=interop/aws tests="TestCosign" pages="aws-kms" tools="cosign" install="iproute2:ip" covers="$aws"
+  package=interop/aws tests="TestCosign" pages="aws" tools="cosign" install="iproute2:ip" covers="$aws"
 part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" slice=24 \
-  package=interop/tang pages="tang" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
+  package=interop/tang pages="storage" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
   covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/integrations/tang"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" slice=27 \
   package=interop/vault \
@@ -130,6 +130,6 @@ part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" slice=28
   package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit interop/ceph/" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
 part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader and a restore" slice=24 \
-  package=interop/mariadb pages="mariadb" install="jq $mariadb_libraries" \
+  package=interop/mariadb pages="storage" install="jq $mariadb_libraries" \
   unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin" \
   covers="$transit transport/pipeline/http vault/objects fsm/object cmd/internal/commands/integrations/mariadb"

@@ -59,7 +59,7 @@ type row struct {
 }
 
 func parameterRows(t *testing.T) (rows []row) {
-	page, err := os.ReadFile("../../docs/guides/vault-parameters.md")
+	page, err := os.ReadFile("../../docs/reference/vault-parameters.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -135,7 +135,7 @@ func (m Message) decrypt(secret []byte) ([]byte, error) {
 	return data, nil
 }
 
-// unpad takes the same time wherever the padding is wrong. Whether it is wrong cannot be hidden: see docs/guides/kmip.md.
+// unpad takes the same time wherever the padding is wrong. Whether it is wrong cannot be hidden: see docs/guides/storage.md.
 func unpad(padded []byte) ([]byte, error) {
 	n := padded[len(padded)-1]
 	good := subtle.ConstantTimeLessOrEq(1, int(n)) & subtle.ConstantTimeLessOrEq(int(n), aes.BlockSize)

@@ -13,7 +13,7 @@ type chapters struct{ bringUp, ceremonies, drills string }
 // manual reads the commands that the page gives to people.
 func manual(t *testing.T) chapters {
 	t.Helper()
-	page := manualtest.Open(t, "containers.md")
+	page := manualtest.Open(t, "containers.md#compose")
 	return chapters{page.Take(""), page.Take(""), page.Take("")}
 }
 

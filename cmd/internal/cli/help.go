@@ -79,7 +79,7 @@ func refuseUnknownTopics(root *cobra.Command) {
 
 // addManual makes each page of the manual a help topic. The page of a command is what its help begins with.
 func (e *Env) addManual(root *cobra.Command, wide int) {
-	for _, page := range manual.Pages() {
+	for _, page := range manual.Topics() {
 		if c, _, err := root.Find([]string{page.Topic}); err == nil && c != root {
 			for _, sub := range c.Commands() { // the page is not theirs
 				sub.SetHelpFunc(root.HelpFunc())

@@ -30,7 +30,7 @@ func succeeds(t *testing.T, env variables, args ...string) string {
 
 func TestContextsPage(t *testing.T) {
 	admin, reader := environment(t, transporttest.Start(t)), variables{"HOME": t.TempDir()}
-	page := manualtest.Open(t, "contexts.md")
+	page := manualtest.Open(t, "credentials.md#contexts")
 	for page.Peek() != "" {
 		succeeds(t, reader, page.Args("", "10.0.0.1:7443", admin["CONCLAVE_ADDR"], "ca.crt", admin["CONCLAVE_CACERT"],
 			"ada.crt", admin["CONCLAVE_CERT"], "ada.key", admin["CONCLAVE_KEY"])...)

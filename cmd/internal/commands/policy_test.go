@@ -40,9 +40,9 @@ func policyFile(t *testing.T, text string) string {
 }
 
 func TestPolicyPage(t *testing.T) {
-	_, example, _ := strings.Cut(manualtest.Markdown(t, "policy.md"), "```yaml\n")
+	_, example, _ := strings.Cut(manualtest.Markdown(t, "access.md#policy"), "```yaml\n")
 	example, _, _ = strings.Cut(example, "```")
-	env, path, page := policyCluster(t), policyFile(t, example), manualtest.Open(t, "policy.md")
+	env, path, page := policyCluster(t), policyFile(t, example), manualtest.Open(t, "access.md#policy")
 	for page.Peek() != "" {
 		succeeds(t, env, page.Args("", "policy.yaml", path)...)
 	}

@@ -59,7 +59,7 @@ func Check(dir string) error {
 		return nil
 	case own.ofFormat1():
 		return older(dir, "an unreleased build with data format 1",
-			"Start that build, save a backup with it (conclave backup save), and restore the backup on a new node: conclave help all-is-lost")
+			"Start that build, save a backup with it (conclave backup save), and restore the backup on a new node: conclave help cluster-lost")
 	case oldLogs && own.Format != Format: // the membership is lost or unreadable, and the two wrote the same headers
 		return older(dir, "release 0.1, or by an unreleased build with data format 1", migrateAdvice)
 	}

@@ -177,7 +177,7 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 	if report.LimitsHeld {
 		g.say("  - Make the keys with a usage limit usable again: conclave key release --all --limits")
 	}
-	g.say("  - Have each held wallet released by its approvers: conclave help hot-wallet")
+	g.say("  - Have each held wallet released by its approvers: conclave help wallets")
 	if g.admin != nil && g.admin.local {
 		g.say(fmt.Sprintf("  - Move %s off this machine: it has the private key of %s", g.admin.dir, g.admin.name))
 	}

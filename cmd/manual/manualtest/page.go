@@ -5,6 +5,8 @@
 //
 //	<!-- not run: the reason -->
 //
+// A test names a part of a page as "PAGE.md#TOPIC". "PAGE.md" is the text outside the parts.
+//
 // Two checks enforce that. A test that calls Open or Excerpt fails unless it takes every command that it asked for. And this package's
 // own test finds those calls, and those of Says, in the sources, and fails for a command that none of them asks for.
 // The tests execute the commands themselves, because each has its own cluster, users and shell.
@@ -54,7 +56,7 @@ func parse(text string) (blocks []block, _ error) {
 			open, margin, reason = &block{language: language, at: i + 2, notRun: reason}, line[:strings.Index(line, "`")], ""
 		case mark.MatchString(trimmed):
 			reason = mark.FindStringSubmatch(trimmed)[1]
-		case strings.HasPrefix(trimmed, "<!--") && trimmed != Generated:
+		case strings.HasPrefix(trimmed, "<!--") && trimmed != Generated && !strings.HasPrefix(trimmed, manual.PartMark):
 			return nil, fmt.Errorf("line %d: write a mark on one line, as <!-- not run: the reason -->", i+1)
 		}
 	}
@@ -71,11 +73,18 @@ type Page struct {
 	blocks []block
 }
 
+func nameOf(p manual.Page) string {
+	if p.Within != "" {
+		return p.Within + ".md#" + p.Topic
+	}
+	return p.Topic + ".md"
+}
+
 // Markdown returns the text of a page, for a test that needs more of it than its blocks.
 func Markdown(t testing.TB, name string) string {
 	t.Helper()
-	pages := manual.Pages()
-	i := slices.IndexFunc(pages, func(p manual.Page) bool { return p.Topic+".md" == name })
+	pages := manual.Topics()
+	i := slices.IndexFunc(pages, func(p manual.Page) bool { return nameOf(p) == name })
 	if i < 0 {
 		t.Fatalf("the manual has no page %s", name)
 	}

@@ -34,10 +34,10 @@ func TestEveryCommandIsRunOrMarked(t *testing.T) {
 			asked[where(p)] = true
 		}
 	}
-	for _, page := range manual.Pages() {
-		for _, b := range load(t, page.Topic+".md").blocks {
+	for _, page := range manual.Topics() {
+		for _, b := range load(t, nameOf(page)).blocks {
 			var left []string
-			for p := (&Page{page.Topic + ".md", t, []block{b}}); p.Peek() != ""; p.Line() {
+			for p := (&Page{nameOf(page), t, []block{b}}); p.Peek() != ""; p.Line() {
 				if !asked[where(p)] {
 					left = append(left, where(p)+": "+p.Peek())
 				}
@@ -45,7 +45,7 @@ func TestEveryCommandIsRunOrMarked(t *testing.T) {
 			if b.notRun == "" && len(left) > 0 {
 				t.Errorf("run these in a test, or put <!-- not run: the reason --> above their block:\n%s", strings.Join(left, "\n"))
 			} else if b.notRun != "" && len(left) == 0 {
-				t.Errorf("%s.md:%d: the block is run, so remove its mark", page.Topic, b.at)
+				t.Errorf("%s:%d: the block is run, so remove its mark", nameOf(page), b.at)
 			}
 		}
 	}

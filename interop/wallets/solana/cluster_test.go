@@ -141,7 +141,7 @@ func TestAWalletFromImportToRecovery(t *testing.T) {
 // recovers checks that solana-go reads both forms of the keys of the wallets generated and sol.
 func (c *cluster) recovers(addresses ...string) {
 	const command = "conclave wallet recover monday.backup generated sol --config spare.yaml "
-	c.write("spare.yaml", yamlBlock.FindStringSubmatch(manualtest.Markdown(c.t, "wallet-recovery.md"))[1])
+	c.write("spare.yaml", yamlBlock.FindStringSubmatch(manualtest.Markdown(c.t, "wallets.md#wallet-recovery"))[1])
 	c.run("conclave backup save monday.backup\n" + command + "--reason test --out request.txt")
 	words := strings.Join(strings.Fields(fingerprint.FindStringSubmatch(c.run("cat request.txt"))[1]), "-")
 	for _, name := range []string{"alice", "bob"} {

@@ -33,7 +33,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader."
-          description: "Start the missing nodes, or repair the network. See conclave help most-nodes-are-lost."
+          description: "Start the missing nodes, or repair the network. See conclave help quorum-lost."
 
       - alert: ConclaveSealed
         expr: conclave_sealed == 1 and conclave_should_serve == 1

@@ -244,7 +244,7 @@ func TestMerge(t *testing.T) {
 }
 
 func TestTheManualHasEveryRule(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/alerts.md")
+	page, err := os.ReadFile("../../../docs/operations/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}

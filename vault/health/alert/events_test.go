@@ -10,7 +10,7 @@ import (
 )
 
 func TestEveryKindOfMisuseHasItsWordingAndItsRowInTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/alerts.md")
+	page, err := os.ReadFile("../../../docs/operations/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}

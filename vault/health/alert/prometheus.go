@@ -38,7 +38,7 @@ var promRules = []promRule{
 	{name: "ConclaveNoLeader", severity: Critical, wait: time.Minute,
 		expr:        `max by (job) (conclave_has_leader) == 0`,
 		summary:     `The cluster has no leader.`,
-		description: "Start the missing nodes, or repair the network. See conclave help most-nodes-are-lost."},
+		description: "Start the missing nodes, or repair the network. See conclave help quorum-lost."},
 	{name: "ConclaveSealed", of: []string{"node-sealed"},
 		expr:        `conclave_sealed == 1 and conclave_should_serve == 1`,
 		summary:     `{{ $labels.instance }} is sealed.`,

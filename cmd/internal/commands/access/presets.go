@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// preset has the settings that fit one product's tokens. docs/guides/providers.md has a recipe for each.
+// preset has the settings that fit one product's tokens. docs/guides/login.md has a recipe for each.
 type preset struct {
 	name string
 	// issuer is the address of a service that all its customers share. Without one, example shows the form.

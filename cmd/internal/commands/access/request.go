@@ -80,7 +80,7 @@ func requestCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "request", Short: "Manage commands that are waiting for approval",
 		Long: `A command that needs approval exits with code 5 and is stored as a request for 24 hours. After the approvers have signed it,
-the requester executes it with conclave request wait, or by running the same command again. See conclave help four-eyes.`,
+the requester executes it with conclave request wait, or by running the same command again. See conclave help approvals.`,
 	}
 	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
 	return c

@@ -96,7 +96,7 @@ var checks = []check{
 	{"node-hardware", nil, "Every node that uses keys says that its HSM has a hardware boundary.",
 		[]string{listNodes}, "Replace these nodes by nodes with a hardware HSM.", []string{"conclave help devices"}, nodeHardware},
 	{"datacenters", nil, "By the datacenters that the nodes name, the cluster goes on when any one of them is lost.",
-		[]string{showStatus}, "Spread the voters over three places, and unseal nodes in two.", []string{"conclave help two-datacenters"}, datacenters},
+		[]string{showStatus}, "Spread the voters over three places, and unseal nodes in two.", []string{"conclave help datacenters"}, datacenters},
 	{"backup", takes{"max": period}, "A node has made a good backup by itself in the last {max}.",
 		[]string{showStatus}, "Have a node make backups by itself. Those that people save are not seen here.", []string{"conclave help backup"}, backup},
 	{"logs-working", nil, "No node reports trouble with its usage log, its archive, its receivers or its disk, or that its usage log lacks anchored records.",

@@ -171,7 +171,7 @@ func TestFilesAreReadStrictly(t *testing.T) {
 }
 
 func TestTheSchemaAcceptsTheManualsFiles(t *testing.T) {
-	for _, page := range []string{"policy.md", "bulk.md"} {
+	for _, page := range []string{"access.md#policy", "manage-keys.md#bulk"} {
 		_, example, _ := strings.Cut(manualtest.Markdown(t, page), "```yaml\n")
 		example, _, _ = strings.Cut(example, "```")
 		if err := conforms(t, []byte(example)); err != nil {

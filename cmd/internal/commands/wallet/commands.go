@@ -18,7 +18,7 @@ func walletCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "wallet", Short: "Sign blockchain transactions under spending rules",
 		Long: `A wallet is a key that signs only the transactions that its rules allow. Use conclave key to suspend, revoke or destroy it,
-and grant the action sign to let someone use it. See conclave help hot-wallet.`,
+and grant the action sign to let someone use it. See conclave help wallets.`,
 	}
 	c.AddCommand(createCommand(e), importCommand(e), listCommand(e), showCommand(e), addressCommand(e))
 	c.AddCommand(rulesCommand(e), setRulesCommand(e), signCommand(e), checkCommand(e), historyCommand(e), releaseCommand(e))
