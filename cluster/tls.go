@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -83,6 +84,9 @@ func (i *identity) server() *tls.Config {
 			chosen = join
 		}
 		chosen, cause := i.limitKeyExchange(chosen, hello.SupportedCurves)
+		if !slices.Contains(hello.SupportedVersions, tls.VersionTLS13) {
+			cause = nil // crypto/tls names the version, which is the first cause
+		}
 		if t, ok := hello.Conn.(*trackedConn); ok {
 			t.offers(hello.SupportedProtos...)
 			t.doomed = cause

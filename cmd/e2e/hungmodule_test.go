@@ -23,7 +23,7 @@ func hangingModule(t *testing.T) (module string, hold func(uint64)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { control.Close() })
+	t.Cleanup(func() { _ = control.Close() })
 	hold = func(value uint64) {
 		for call := range int64(calls) {
 			if _, err := control.WriteAt(binary.NativeEndian.AppendUint64(nil, value), header+(call+1)*rule-8); err != nil {

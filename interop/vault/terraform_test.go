@@ -38,6 +38,7 @@ func TestTerraformReadsBackWhatItWrote(t *testing.T) {
 		},
 	}
 	must(0, client.Sys().Mount("shop", given))(t)
+	//nolint:staticcheck // Terraform's provider makes this call
 	must(0, client.Sys().TuneMount("shop", api.MountConfigInput{DefaultLeaseTTL: "60s", MaxLeaseTTL: "0s", Options: given.Options}))(t)
 	for _, got := range []*api.MountOutput{must(client.Sys().GetMount("shop"))(t), must(client.Sys().ListMounts())(t)["shop/"]} {
 		if !reflect.DeepEqual(got, want) {

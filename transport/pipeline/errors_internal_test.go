@@ -88,6 +88,8 @@ var outcomes = map[string]struct {
 	"hsm.ErrVerify":      {hsm.ErrVerify, outcome{kind.NotVerified, codes.InvalidArgument, 9}},
 	"hsm.ErrClosed":      {hsm.ErrClosed, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	// A catalog entry that this node's token does not accept: somebody changed it, or a defect did. Not for callers to read.
+	"hsm.ErrNotExportable": {hsm.ErrNotExportable, outcome{kind.InvalidArgument, codes.InvalidArgument, 2}},
+
 	"hsm.ErrWrappedKey": {hsm.ErrWrappedKey, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrGeneration": {hsm.ErrGeneration, outcome{hidden, codes.Internal, 1}},
 	// Only a start and a restore meet these; in a call they would be a defect.
@@ -95,6 +97,7 @@ var outcomes = map[string]struct {
 	"hsm.ErrTokenDamaged": {hsm.ErrTokenDamaged, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrTokenNewer":   {hsm.ErrTokenNewer, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrTokenExists":  {hsm.ErrTokenExists, outcome{hidden, codes.Internal, 1}},
+	"hsm.ErrNoSeed":       {hsm.ErrNoSeed, outcome{hidden, codes.Internal, 1}},
 	"hsm.ErrNoMaster":     {hsm.ErrNoMaster, outcome{hidden, codes.Internal, 1}},
 
 	"ceremony.ErrSignature": {ceremony.ErrSignature, outcome{kind.Denied, codes.PermissionDenied, 4}},

@@ -147,7 +147,11 @@ func (w *world) bundle(p *process, who *ceremony.Identity, id fsm.CeremonyID, on
 		if len(only) > 0 && !slices.Contains(only, n.ID) {
 			continue
 		}
-		sealed, err := ceremony.SealToNode(n.ExchangeKey, w.shareInfo(id, n.ID, who.Name()), share.Encode())
+		node, _ := p.replica.State().Node(n.ID)
+		master, _ := p.replica.State().Master()
+		key, err := ceremony.NodeKey(n, node.Hybrid, master.PostQuantum())
+		w.must(err)
+		sealed, err := ceremony.SealToNode(key, w.shareInfo(id, n.ID, who.Name()), share.Encode())
 		w.must(err)
 		out = append(out, ceremony.NodeShare{Node: n.ID, Sealed: sealed})
 	}

@@ -49,7 +49,7 @@ func (c *checkup) reach(ctx context.Context) []Result {
 		}
 	}
 	results := []Result{c.overview(name, status), c.alerts(status), datacenters(status), network(status), anchors(status)}
-	results = append(results, c.each(ctx, status)...)
+	results = slices.Concat(results, checklist(status), c.each(ctx, status))
 	return append(results, versions(status), absent("cluster clock",
 		"not checked: the API does not report the clocks of nodes; check time synchronisation on each"))
 }

@@ -166,7 +166,7 @@ func TestKeysWhoseProtectionWasClassicalAreMarked(t *testing.T) {
 		key import came --algorithm aes-256-gcm --plain-file ~/secret
 		key create left --algorithm aes-256-gcm --exportable
 		key create stayed --algorithm aes-256-gcm --exportable`)
-	api := w.Cluster.Client(nil)
+	api := w.Client(nil)
 	_, err = api.ExportKey(t.Context(), &vaultpb.ExportKeyRequest{Name: "left", Version: 1, Recipient: recipient})
 	must(t, err)
 	_, err = api.CreateObject(t.Context(), &vaultpb.CreateObjectRequest{

@@ -1,0 +1,50 @@
+package doctor
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func TestTheClustersChecklist(t *testing.T) {
+	soft, sealed := protection.SoftModel(""), protection.SoftModel("TPM 2.0")
+	s := &vaultpb.StatusReply{Nodes: []*vaultpb.NodeStatus{{Id: "n1"}, {Id: "n2"}, {Id: "w", Standing: "witness", Hsm: soft}}}
+	for _, r := range checklist(s) {
+		is(t, r, NotApplicable)
+	}
+	n1, n2 := s.Nodes[0], s.Nodes[1]
+	n1.Hsm, n1.Seal, n2.Hsm, n2.Seal = sealed, "persistent", sealed, "peers"
+	is(t, checklist(s)[0], OK, "sealed keystore: n1, n2")
+	is(t, checklist(s)[1], OK, "peers: n2; persistent: n1")
+	n1.Hsm = soft
+	is(t, checklist(s)[0], Warn, "PIN only: n1; sealed keystore: n2")
+	is(t, checklist(s)[1], Warn, "persistent: n1")
+
+	s.MasterGeneration, s.FeatureLevel = 1, 2
+	is(t, checklist(s)[2], NotApplicable, "classical")
+	s.FeatureLevel = 3
+	is(t, checklist(s)[2], Warn, "classical")
+	s.MasterPostQuantum = true
+	is(t, checklist(s)[2], OK, "post-quantum")
+}
+
+func TestTheSecurityModelNamesChecksThatExist(t *testing.T) {
+	c, s := healthy(t), &vaultpb.StatusReply{}
+	results := slices.Concat(c.node(t.Context()), checklist(s), []Result{c.alerts(s), datacenters(s), anchors(s)})
+	cells := regexp.MustCompile("(?m)\\| `doctor`: ([^|.]+)").FindAllStringSubmatch(manualtest.Markdown(t, "security-model.md"), -1)
+	if len(cells) == 0 {
+		t.Fatal("the checklist names no check")
+	}
+	for _, cell := range cells {
+		for name := range strings.SplitSeq(strings.TrimSpace(cell[1]), ", ") {
+			if !slices.ContainsFunc(results, func(r Result) bool { return r.Name == name }) {
+				t.Errorf("doctor has no check %q", name)
+			}
+		}
+	}
+}
