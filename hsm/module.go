@@ -21,7 +21,7 @@ func goModule(version string, on bool) string {
 
 // OutsideGoModule lists the cryptography that this program computes with other code than its GoModule; empty if it has no such module.
 // Version 1.0.0 has AES, GCM, SHA-2, SHA-3, HMAC, HKDF, RSA, ECDSA and ECDH on the NIST curves, Ed25519 and ML-KEM. The text is short
-// because nodes report it with their devices. docs/guides/reports.md says where each item is used.
+// because nodes report it with their devices. docs/reference/log-formats.md says where each item is used.
 func OutsideGoModule() string {
 	if GoModule() == "" {
 		return ""
