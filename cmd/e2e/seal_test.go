@@ -40,8 +40,8 @@ func TestSealedUntilCustodiansCome(t *testing.T) {
 	c.admin.ok(t, "seal", "--reason", "the end of the day")
 	sealedEverywhere(t, c, m)
 	c.unseal(t, "bob")
-	page := manualtest.Excerpt(t, "first-cluster.md#manual-setup", "ceremony unseal", "")
-	c.admin.ok(t, append(page.Args("ceremony unseal", "alice.identity", c.custodian("alice")), c.as("alice")[2:]...)...)
+	page := manualtest.Excerpt(t, "first-cluster.md#manual-setup", "unseal", "")
+	c.admin.ok(t, append(page.Args("unseal", "alice.identity", c.custodian("alice")), c.as("alice")[2:]...)...)
 	c.serving(t, 20*time.Second)
 	for page.Peek() != "" {
 		c.admin.ok(t, page.Args("", "admin/", c.secrets+"/", "app/", t.TempDir())...)
