@@ -48,13 +48,13 @@ func TestDestructiveCommandsNameTheirCluster(t *testing.T) {
 	// flags are what a command checks before it connects.
 	flags := map[string]string{
 		"ceremony abort":             "--identity alice --reason test",
-		"pki trust":                  "--ca ca.crt",
+		"client-cert trust":          "--ca ca.crt",
 		"ceremony change-custodians": "--identity alice",
 		"ceremony rotate-master":     "--identity alice",
 	}
 
 	paths := destructivePaths(cli.Root(deps()))
-	for _, path := range []string{"key destroy", "key suspend", "class delete", "grants remove", "level raise", "node remove", "seal"} {
+	for _, path := range []string{"key destroy", "key suspend", "class delete", "grant remove", "level raise", "node remove", "seal"} {
 		if !slices.Contains(paths, path) {
 			t.Errorf("%s does not count as destructive", path)
 		}

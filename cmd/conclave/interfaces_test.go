@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // unreleasedList has what was added since the newest release. testdata/README.md explains the lists.
@@ -35,9 +36,10 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 	added.api()
 	added.source(t, os.DirFS("../.."))
 
+	all := maps.Clone(added)
 	for _, release := range releases.Upgradable() {
 		for _, line := range readList(t, "testdata/interfaces/"+release.Number+".txt") {
-			if !added[line] && !acceptsFormerName(root, line) {
+			if current := spelling.Current(line); !all[current] && !acceptsFormerName(root, current) {
 				t.Errorf("release %s has this, and it was changed or removed:\n\t%s", release.Number, line)
 			}
 			delete(added, line)

@@ -19,10 +19,10 @@ var groups = []struct{ title, commands string }{
 	{"Keys", "key class sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp apply export bulk incident lockdown"},
 	{"Certificate authorities", "ca"},
 	{"Wallets", "wallet"},
-	{"Identity and access", "context whoami login logout factor provider grant deny grants roles " +
-		"group review can-i who-can why approval request"},
+	{"Identity and access", "context whoami login logout factor provider grant deny roles " +
+		"group review can-i who-can why request"},
 	{"Audit", "log watch usage report"},
-	{"Cluster", "status alerts console node pki token agent kms-plugin kmip p11 aws tang " +
+	{"Cluster", "status alerts console node client-cert token agent kms-plugin kmip p11 aws tang " +
 		"backup seal unseal ceremony custodian rehearse level clock actions"},
 	{"On a node's machine", "dev init join server health doctor hsm log-key recover restore migrate"},
 }

@@ -350,13 +350,18 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.AlreadyExists && cmd.Flags().Lookup("returning") != nil { // the error says when the name can be used again
 		return ""
 	}
-	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " pki deny") || strings.HasSuffix(path, " pki distrust")) {
+	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " client-cert deny") ||
+		strings.HasSuffix(path, " client-cert distrust")) {
 		return "conclave pki trusted"
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
-		case "node", "class", "ca", "wallet", "pki", "token", "request", "grants", "group", "approval", "lockdown", "provider", "credential",
-			"tang", "passkey":
+		case "request":
+			if cmd.Name() == "require" {
+				return group.CommandPath() + " rules"
+			}
+			return group.CommandPath() + " list"
+		case "node", "class", "ca", "wallet", "client-cert", "token", "grant", "group", "lockdown", "provider", "credential", "tang", "passkey":
 			return group.CommandPath() + " list"
 		case "ceremony", "factor": // there has been none
 			return ""

@@ -44,7 +44,7 @@ func Root(d Deps) *cobra.Command {
 // Run executes the command in args, prints its error, and returns the exit code of the program.
 func Run(ctx context.Context, d Deps, args []string) int {
 	root, env := newRoot(d)
-	root.SetArgs(args)
+	root.SetArgs(route(root, args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if env.loud != nil {
 		env.loud()

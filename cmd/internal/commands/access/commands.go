@@ -10,8 +10,8 @@ import (
 func Commands(e *cli.Env) []*cobra.Command {
 	return []*cobra.Command{
 		contextCommand(e), whoamiCommand(e),
-		loginCommand(e), logoutCommand(e), providerCommand(e), factorCommand(e), grantCommand(e, false),
-		grantCommand(e, true), grantsCommand(e), rolesCommand(e), groupCommand(e), reviewCommand(e),
-		canICommand(e), whoCanCommand(e), whyCommand(e), approvalCommand(e), requestCommand(e), passkeyCommand(e),
+		loginCommand(e), logoutCommand(e), providerCommand(e), factorCommand(e), grantCommand(e),
+		ruleCommand(e, true), rolesCommand(e), groupCommand(e), reviewCommand(e),
+		canICommand(e), whoCanCommand(e), whyCommand(e), requestCommand(e), passkeyCommand(e),
 	}
 }

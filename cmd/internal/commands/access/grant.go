@@ -26,7 +26,8 @@ const grantWords = `WHO      bob (a user), administrator/ada, auditor/eve, @GROU
   ACTIONS  comma-separated actions (sign, key.rotate; see conclave actions) and roles (see conclave roles)
   PATH     a key and all keys below it (payments), class:NAME, or '*' for everything`
 
-func grantCommand(e *cli.Env, deny bool) *cobra.Command {
+// ruleCommand returns the command that adds a grant or a deny rule.
+func ruleCommand(e *cli.Env, deny bool) *cobra.Command {
 	g, req := &vaultpb.Grant{Deny: deny}, &vaultpb.ChangeGrantsRequest{}
 	var pairs []string
 	var try impact.Trial
@@ -171,8 +172,8 @@ func conditions(o cli.Object) any {
 	return strings.Join(all, "; ")
 }
 
-func grantsCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "grants", Short: "List, remove and roll back grants and deny rules"}
+func grantCommand(e *cli.Env) *cobra.Command {
+	c := ruleCommand(e, false)
 	c.AddCommand(grantsList(e), grantsRemove(e), grantsHistory(e), grantsRollback(e))
 	return c
 }

@@ -23,8 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-func approvalCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "approval", Short: "Manage the cluster-wide rules on which operations need approval"}
+func requestRequire(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RequireApprovalRequest{Rule: &vaultpb.Approval{}}
 	require := &cobra.Command{
 		Use:   "require OPERATION QUORUM [GROUP...]",
@@ -54,10 +53,14 @@ Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave 
 	cli.WhyFlag(require, &req.Reason, false)
 	require.Flags().Uint32Var(&req.Rule.Passkeys, "passkeys", 0,
 		"how many of the approvals may come from passkeys in a node's console; see conclave help passkeys")
+	return require
+}
+
+func requestRules(e *cli.Env) *cobra.Command {
 	columns := []cli.Column{cli.At("operation"), cli.At("class"), cli.At("quorum"), {Title: "OF", Value: approvingGroups}, cli.As("can approve", "approvers")}
 	columns = append(columns, cli.As("by passkey", "passkeys"))
-	c.AddCommand(require, &cobra.Command{
-		Use: "list", Short: "List the approval rules of the cluster and its classes, and how many people can approve", Args: cobra.NoArgs,
+	return &cobra.Command{
+		Use: "rules", Short: "List the approval rules of the cluster and its classes, and how many people can approve", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			reply, err := c.ListApprovals(cmd.Context(), &vaultpb.ListApprovalsRequest{})
 			if err != nil {
@@ -65,8 +68,7 @@ Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave 
 			}
 			return e.ShowItems(cli.Message(reply.ProtoReflect()), cli.Layout{Brief: columns, Wide: columns})
 		}),
-	})
-	return c
+	}
 }
 
 func approvingGroups(o cli.Object) any {
@@ -78,11 +80,12 @@ func approvingGroups(o cli.Object) any {
 
 func requestCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "request", Short: "Manage commands that are waiting for approval",
+		Use: "request", Short: "Approve or reject waiting commands, and set which operations need approval",
 		Long: `A command that needs approval exits with code 5 and is stored as a request for 24 hours. After the approvers have signed it,
 the requester executes it with conclave request wait, or by running the same command again. See conclave help approvals.`,
 	}
 	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
+	c.AddCommand(requestRules(e), requestRequire(e))
 	return c
 }
 

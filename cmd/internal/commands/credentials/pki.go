@@ -38,7 +38,7 @@ import (
 )
 
 func pkiCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "pki", Short: "Manage client certificates and the cluster's CA"}
+	c := &cobra.Command{Use: "client-cert", Short: "Manage client certificates and the cluster's CA"}
 	c.AddCommand(pkiIssue(e), pkiRenew(e), pkiRequest(e), pkiList(e), pkiRevoke(e), pkiAuthority(e), pkiReplaceAuthority(e), access.PkiTrust(e), access.PkiTrusted(e), access.PkiDeny(e), access.PkiDistrust(e))
 	return c
 }
@@ -310,7 +310,7 @@ func SignInto(
 	req.Csr = csr
 	reply, err := c.IssueCertificate(cmd.Context(), req)
 	if err != nil {
-		return none(errors.Join(notRepeatable(err, "pki"), wholefile.Remove(files.Key)))
+		return none(errors.Join(notRepeatable(err, "client-cert"), wholefile.Remove(files.Key)))
 	}
 	if err := cli.CreateFile(cmd.Context(), files.Certificate, CertificatePEM(reply.GetCertificate()), 0o644); err != nil {
 		return none(err)

@@ -26,14 +26,14 @@ import (
 func CeremonyCommand(env Env, more ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ceremony",
-		Short: "Generate and rotate the master key, unseal, change custodians, appoint administrators",
+		Short: "Generate and rotate the master key, change custodians, appoint administrators",
 		Long: "Custodians take part with their identity file; they need no certificate. An administrator opens the ceremony that " +
-			"generates the master key.",
+			"generates the master key. To unseal the cluster, run conclave unseal.",
 		SuggestFor: []string{"operator"}, // Vault's word
 	}
 	env = withBatch(env, cmd)
 	cmd.AddCommand(inviteCommand(env), minutesCommand(env), verifyMinutesCommand(env))
-	cmd.AddCommand(genesisCommand(env), unsealCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
+	cmd.AddCommand(genesisCommand(env), rosterCommand(env), appointCommand(env), statusCommand(env), listCommand(env), abortCommand(env))
 	cmd.AddCommand(recoverCommand(env))
 	cmd.AddCommand(append(more, changeCustodiansCommand(env), rotateMasterCommand(env), drillCommand(env), forgetCommand(env))...)
 	return cmd
@@ -190,7 +190,7 @@ func (f *memberFlags) options(env Env) custodian.Options {
 // within seconds.
 const unsealTime = time.Minute
 
-// UnsealCommand is "conclave unseal": "conclave ceremony unseal" by the name that people try first.
+// UnsealCommand is "conclave unseal".
 func UnsealCommand(env Env) *cobra.Command {
 	flags := &cobra.Command{}
 	cmd := unsealCommand(withBatch(env, flags))

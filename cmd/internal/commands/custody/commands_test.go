@@ -100,7 +100,7 @@ func (e *terminal) Ask(ctx context.Context, question string) (string, error) {
 func (e *terminal) run(args ...string) error {
 	e.t.Helper()
 	root := &cobra.Command{Use: "conclave", SilenceUsage: true, SilenceErrors: true}
-	root.AddCommand(custody.CustodianCommand(e), custody.CeremonyCommand(e))
+	root.AddCommand(custody.CustodianCommand(e), custody.CeremonyCommand(e), custody.UnsealCommand(e))
 	root.SetArgs(args)
 	root.SetIn(strings.NewReader(""))
 	root.SetOut(io.Discard)
@@ -346,9 +346,9 @@ func TestCeremoniesByCommand(t *testing.T) {
 	if pinned["cluster"] != c.ID || pinned["roster_sha256"] != done["roster_sha256"] || len(shown["shares"].([]any)) != 1 {
 		t.Errorf("%v", shown)
 	}
-	e.must("ceremony", "unseal", "--identity", filepath.Join(dir, "alice"))
+	e.must("unseal", "--identity", filepath.Join(dir, "alice"))
 	says("Still sealed: n1. Next, 1 more of the custodians (bob) must run this, until", "conclave unseal --identity FILE")
-	unsealed := e.must(append([]string{"ceremony", "unseal"}, identities...)...)
+	unsealed := e.must(append([]string{"unseal"}, identities...)...)
 	says("Unsealed: n1.")
 	if n := unsealed["nodes"].([]any)[0].(map[string]any); n["unsealed"] != true {
 		t.Errorf("%v", unsealed)
@@ -362,7 +362,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 		}
 	}
 	n2 := c.Join("n2")
-	err := e.run(append([]string{"ceremony", "unseal"}, identities...)...)
+	err := e.run(append([]string{"unseal"}, identities...)...)
 	if kind.ExitCode(err) != kind.ExitUnavailable || !strings.Contains(err.Error(), "not every node got a share. n2: it is not in roster version 1") || !strings.Contains(err.Error(), "conclave ceremony roster --admit n2") {
 		t.Errorf("a node was left out: %v", err)
 	}

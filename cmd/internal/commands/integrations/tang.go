@@ -125,7 +125,7 @@ a network, name the old and the new one until the machine has moved.`,
 
 func tangGet(e *cli.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "get NAME", Short: "Show a machine's URLs, and the thumbprint of its signing key", Args: cobra.ExactArgs(1),
+		Use: "show NAME", Short: "Show a machine's URLs, and the thumbprint of its signing key", Args: cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			name, err := tangKeyOf(args[0])

@@ -82,7 +82,7 @@ func algorithmFlag(c *cobra.Command, algorithm *string) {
 }
 
 func keyGet(e *cli.Env) *cobra.Command {
-	c := keyArg(e, "get", "Show a key and its versions", func(cmd *cobra.Command, c *client.Client, name string) error {
+	c := keyArg(e, "show", "Show a key and its versions", func(cmd *cobra.Command, c *client.Client, name string) error {
 		reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name, Twins: true})
 		warnOfTwins(e, reply)
 		return e.Show(reply, err)
