@@ -106,9 +106,10 @@ func (o *sitter) agrees() {
 	o.must(err)
 }
 
-// begins starts the guide, and brings it the answers.
+// begins starts the guide, and brings it the answers. From here on, both runbooks share their steps.
 func (g *guided) begins() {
 	g.t.Helper()
+	g.book = manualtest.Open(g.t, "recovery.md#finish-recovery")
 	shown := g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol")
 	g.words = wordsIn(g.t, shown)
 	g.c.admin.refuses(g.t, 1, "another guide is running", g.command...)

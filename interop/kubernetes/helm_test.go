@@ -138,7 +138,7 @@ func TestTheNotesSayWhatThePageSays(t *testing.T) {
 	t.Parallel()
 	s := rig.NewShell(t)
 	s.Install(t, "helm")
-	page, err := os.ReadFile(filepath.Join(rig.Root(), "docs", "operations", "containers.md#helm"))
+	page, err := os.ReadFile(filepath.Join(rig.Root(), "docs", "operations", "containers.md"))
 	must(t, err)
 	_, notes, _ := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client"), "NOTES:")
 	notes, _, _ = strings.Cut(notes, "\n4. ")

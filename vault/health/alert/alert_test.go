@@ -243,16 +243,16 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// The generated end of the page has each rule's severity and next step. When the rule is raised is written by hand.
 func TestTheManualHasEveryRule(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/monitoring.md")
+	page, err := os.ReadFile("../../../docs/reference/alert-conditions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	written, _, _ := strings.Cut(string(page), "<!-- The rest is generated")
 	for _, r := range alert.Rules {
-		if _, rest, found := strings.Cut(string(page), "| `"+r.Name+"` | "); !found ||
-			strings.HasPrefix(rest, "critical") != (r.Severity == alert.Critical) ||
-			strings.HasPrefix(rest, "notice") != (r.Severity == alert.Notice) {
-			t.Errorf("%s is missing, or has another severity", r.Name)
+		if !strings.Contains(written, "| `"+r.Name+"` | ") {
+			t.Errorf("the page does not say when %s is raised", r.Name)
 		}
 	}
 }

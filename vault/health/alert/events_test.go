@@ -10,7 +10,7 @@ import (
 )
 
 func TestEveryKindOfMisuseHasItsWordingAndItsRowInTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/monitoring.md")
+	page, err := os.ReadFile("../../../docs/reference/alert-conditions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
