@@ -1,6 +1,8 @@
 package advice
 
 import (
+	"time"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -11,10 +13,22 @@ func MasterKey(s *vaultpb.StatusReply) string {
 	switch {
 	case s.GetMasterGeneration() == 0:
 		return ""
+	case s.GetMasterPostQuantum() && s.GetRotation().GetFirstPostQuantum():
+		return "post-quantum since " + s.GetMasterPostQuantumSince().AsTime().Format(time.DateOnly) +
+			"; for older keys, see: conclave help rotate-master"
 	case s.GetMasterPostQuantum():
 		return "post-quantum"
 	case s.GetFeatureLevel() < fsm.PostQuantumLevel: // a rotation would make another classical one
 		return "not post-quantum; after conclave level raise, run: conclave ceremony rotate-master"
 	}
 	return "not post-quantum; run: conclave ceremony rotate-master"
+}
+
+// FirstPostQuantum says what remains to be done after the rotation that makes the master key post-quantum. It is empty for any other.
+func FirstPostQuantum(r *vaultpb.Rotation) string {
+	if !r.GetFirstPostQuantum() {
+		return ""
+	}
+	return "The master key is now post-quantum, but older backups still expose the existing keys to a quantum computer. An administrator " +
+		"should rotate those keys, and export each node's log key again: conclave help rotate-master"
 }

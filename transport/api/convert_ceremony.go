@@ -127,5 +127,6 @@ func rotationToPB(p *seal.Progress) *vaultpb.Rotation {
 	return &vaultpb.Rotation{
 		FormerGeneration: p.From, Step: string(p.Step), Versions: max(p.Versions, uint64(p.Left)), VersionsLeft: uint64(p.Left), NodesWaiting: each(p.Waiting, nodeName),
 		Receipts: each(p.Destruction.Receipts, func(r fsm.Receipt) string { return string(r.Node) }), ReceiptsMissing: each(p.Owing, nodeName), Except: each(p.Destruction.Except, nodeName),
+		FirstPostQuantum: p.LeavesClassical,
 	}
 }

@@ -25561,15 +25561,16 @@ type Rotation struct {
 	FormerGeneration uint32                 `protobuf:"varint,1,opt,name=former_generation,json=formerGeneration,proto3" json:"former_generation,omitempty"`
 	// unseal: nodes are waiting for the new master key. rewrap: keys are being rewrapped. backup: all keys are rewrapped, and the previous
 	// master key can be retired. erase: receipts are missing. done.
-	Step            string   `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
-	Versions        uint64   `protobuf:"varint,3,opt,name=versions,proto3" json:"versions,omitempty"` // total number of key versions to rewrap
-	VersionsLeft    uint64   `protobuf:"varint,4,opt,name=versions_left,json=versionsLeft,proto3" json:"versions_left,omitempty"`
-	NodesWaiting    []string `protobuf:"bytes,5,rep,name=nodes_waiting,json=nodesWaiting,proto3" json:"nodes_waiting,omitempty"` // nodes that are waiting for the new master key
-	Receipts        []string `protobuf:"bytes,6,rep,name=receipts,proto3" json:"receipts,omitempty"`                             // nodes that have erased the previous master key
-	ReceiptsMissing []string `protobuf:"bytes,7,rep,name=receipts_missing,json=receiptsMissing,proto3" json:"receipts_missing,omitempty"`
-	Except          []string `protobuf:"bytes,8,rep,name=except,proto3" json:"except,omitempty"` // nodes that left without a receipt
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Step             string   `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	Versions         uint64   `protobuf:"varint,3,opt,name=versions,proto3" json:"versions,omitempty"` // total number of key versions to rewrap
+	VersionsLeft     uint64   `protobuf:"varint,4,opt,name=versions_left,json=versionsLeft,proto3" json:"versions_left,omitempty"`
+	NodesWaiting     []string `protobuf:"bytes,5,rep,name=nodes_waiting,json=nodesWaiting,proto3" json:"nodes_waiting,omitempty"` // nodes that are waiting for the new master key
+	Receipts         []string `protobuf:"bytes,6,rep,name=receipts,proto3" json:"receipts,omitempty"`                             // nodes that have erased the previous master key
+	ReceiptsMissing  []string `protobuf:"bytes,7,rep,name=receipts_missing,json=receiptsMissing,proto3" json:"receipts_missing,omitempty"`
+	Except           []string `protobuf:"bytes,8,rep,name=except,proto3" json:"except,omitempty"`                                                // nodes that left without a receipt
+	FirstPostQuantum bool     `protobuf:"varint,9,opt,name=first_post_quantum,json=firstPostQuantum,proto3" json:"first_post_quantum,omitempty"` // this rotation replaces a classical master key with a post-quantum one
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Rotation) Reset() {
@@ -25656,6 +25657,13 @@ func (x *Rotation) GetExcept() []string {
 		return x.Except
 	}
 	return nil
+}
+
+func (x *Rotation) GetFirstPostQuantum() bool {
+	if x != nil {
+		return x.FirstPostQuantum
+	}
+	return false
 }
 
 type GetMinutesRequest struct {
@@ -27975,7 +27983,9 @@ func (x *OfferCardReply) GetIndex() uint64 {
 }
 
 type GetRostersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's program can open post-quantum shares. Under a post-quantum master key, a custodian who leaves this out is told to upgrade.
+	PostQuantum   bool `protobuf:"varint,1,opt,name=post_quantum,json=postQuantum,proto3" json:"post_quantum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -28008,6 +28018,13 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+}
+
+func (x *GetRostersRequest) GetPostQuantum() bool {
+	if x != nil {
+		return x.PostQuantum
+	}
+	return false
 }
 
 type GetRostersReply struct {
@@ -30953,7 +30970,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fbackup_index\x18\x04 \x01(\x04R\vbackupIndex\"b\n" +
 	"\x11RetireMasterReply\x127\n" +
 	"\brotation\x18\x01 \x01(\v2\x1b.conclave.vault.v1.RotationR\brotation\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x90\x02\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xbe\x02\n" +
 	"\bRotation\x12+\n" +
 	"\x11former_generation\x18\x01 \x01(\rR\x10formerGeneration\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x1a\n" +
@@ -30962,7 +30979,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rnodes_waiting\x18\x05 \x03(\tR\fnodesWaiting\x12\x1a\n" +
 	"\breceipts\x18\x06 \x03(\tR\breceipts\x12)\n" +
 	"\x10receipts_missing\x18\a \x03(\tR\x0freceiptsMissing\x12\x16\n" +
-	"\x06except\x18\b \x03(\tR\x06except\"9\n" +
+	"\x06except\x18\b \x03(\tR\x06except\x12,\n" +
+	"\x12first_post_quantum\x18\t \x01(\bR\x10firstPostQuantum\"9\n" +
 	"\x11GetMinutesRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05place\x18\x02 \x01(\tR\x05place\"A\n" +
@@ -31162,8 +31180,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12\x16\n" +
 	"\x06seated\x18\x02 \x01(\bR\x06seated\x12\x16\n" +
 	"\x06closed\x18\x03 \x01(\bR\x06closed\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\x13\n" +
-	"\x11GetRostersRequest\"\xa6\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"6\n" +
+	"\x11GetRostersRequest\x12!\n" +
+	"\fpost_quantum\x18\x01 \x01(\bR\vpostQuantum\"\xa6\x02\n" +
 	"\x0fGetRostersReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x123\n" +

@@ -85,7 +85,9 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 		say.sayf("Warning: the cluster's nodes have changed. The request has roster version %d, but you have seen version %d, with the nodes "+
 			"%s. These must be permanently off too, even if a name is the same.",
 			len(r.Known()), later.Version, strings.Join(texts(later.Nodes), ", "))
-		if later.Dealing != r.Roster().Dealing {
+		if undone := rotationUndone(who, r.Roster(), later.Dealing); undone != "" {
+			say.sayf("%s", undone)
+		} else if later.Dealing != r.Roster().Dealing {
 			say.sayf("Warning: new shares were dealt since. This restores the old shares of %s, and their master key. Repeat the change "+
 				"immediately afterwards: conclave ceremony change-custodians, or rotate-master.", CustodianNames(r.Roster()))
 		}

@@ -325,7 +325,7 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	var b strings.Builder
 	if c.Purpose == fsm.PurposeRotation {
 		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, NodeNames(next))
-		b.WriteString(s.modes.warning(next.Nodes))
+		b.WriteString(s.outlook() + s.modes.warning(next.Nodes))
 	} else {
 		b.WriteString("  New shares of the same master.\n")
 	}
@@ -423,7 +423,7 @@ func (f *changeFlow) afterwards(ctx context.Context, out *Changed) error {
 // watch says how far the rewrapping is, until it has ended.
 func (f *changeFlow) watch(ctx context.Context, out *Changed) error {
 	for told := ""; ; {
-		reply, err := persist(ctx, f.talk, f.api.GetRosters, &vaultpb.GetRostersRequest{})
+		reply, err := persist(ctx, f.talk, f.api.GetRosters, rostersRequest())
 		if err != nil {
 			return fmt.Errorf("reading the rotation's progress: %w", err)
 		}

@@ -73,7 +73,11 @@ func Genesis(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holde
 	if shown, err = g.run(ctx, shown); err != nil || shown.GetPhase() != string(fsm.PhaseDone) {
 		return shown, err
 	}
-	return shown, g.finish(ctx, CeremonyOf(shown))
+	done := CeremonyOf(shown)
+	if warning := ClassicalWarning(done); warning != "" {
+		g.say.sayf("%s", warning)
+	}
+	return shown, g.finish(ctx, done)
 }
 
 // dealing is one program's part in a ceremony that deals shares.
@@ -315,6 +319,7 @@ func (g *dealing) run(ctx context.Context, shown *vaultpb.Ceremony) (_ *vaultpb.
 			return shown, nil
 		}
 		g.acted = false
+		g.warnOfClassical(c)
 		if err := cmp.Or(g.step(ctx, c), g.expired(c)); err != nil {
 			return nil, err
 		}
@@ -445,7 +450,7 @@ func (g *dealing) finish(ctx context.Context, c fsm.Ceremony) error {
 // chain reads the rosters; a node that has not applied the last entry yet is asked again.
 func (g *dealing) chain(ctx context.Context) ([]fsm.Roster, error) {
 	for {
-		reply, err := persist(ctx, g.talk, g.api.GetRosters, &vaultpb.GetRostersRequest{})
+		reply, err := persist(ctx, g.talk, g.api.GetRosters, rostersRequest())
 		if err != nil {
 			return nil, fmt.Errorf("reading the rosters: %w", err)
 		}

@@ -155,7 +155,6 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 	}
 	p.acknowledged, g.acted = true, true
 	g.say.sayf("%s verified and stored the share", p.Name())
-	g.warnOfClassical(c)
 	return nil
 }
 

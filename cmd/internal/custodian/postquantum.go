@@ -12,6 +12,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
+// rostersRequest tells the node that this program opens post-quantum shares.
+func rostersRequest() *vaultpb.GetRostersRequest {
+	return &vaultpb.GetRostersRequest{PostQuantum: true}
+}
+
 // hybridKeys are the nodes' ML-KEM keys as the called node shows them. ceremony.NodeKey verifies each before it is used.
 type hybridKeys []*vaultpb.HybridKey
 
@@ -53,7 +58,7 @@ func (g *dealing) dealerKey(ctx context.Context, c fsm.Ceremony) ([]byte, error)
 	if err != nil || !c.Hybrid() {
 		return dealer.ExchangeKey, err
 	}
-	reply, err := persist(ctx, g.talk, g.api.GetRosters, &vaultpb.GetRostersRequest{})
+	reply, err := persist(ctx, g.talk, g.api.GetRosters, rostersRequest())
 	if err != nil {
 		return nil, fmt.Errorf("reading the nodes' keys: %w", err)
 	}
@@ -114,21 +119,70 @@ func (g *dealing) checkForm(c fsm.Ceremony, sealed []byte) error {
 	return nil
 }
 
-// warnOfClassical says once why a new master key is not post-quantum.
-func (g *dealing) warnOfClassical(c fsm.Ceremony) {
-	if c.Deal.PostQuantum() || c.Purpose == fsm.PurposeCustodians || g.warned {
-		return
+// outlook is the line of a rotation's question that says whether it can replace a classical master key with a post-quantum one.
+func (s standing) outlook() string {
+	switch {
+	case ceremony.IsPostQuantum(s.master.GetCommitments()):
+		return ""
+	case len(s.hybrid) == 0: // nodes publish their keys from fsm.PostQuantumLevel on
+		return "  It will not be post-quantum, because the upgrade is not complete.\n"
 	}
+	return "  It will be post-quantum only if everyone uses conclave 0.4 or later.\n"
+}
+
+// whyClassical returns why a ceremony's new master key is not post-quantum, and what must come before a rotation that is. Both are empty
+// if nothing prevents it so far. The ceremony must have a commitment that this program has made.
+func whyClassical(c fsm.Ceremony) (why, remedy string) {
 	var old []string
 	for _, e := range c.Commitments {
 		if e.Recipient == "" {
 			old = append(old, string(e.Custodian))
 		}
 	}
-	why := "the program of " + strings.Join(old, ", ") + " is too old"
-	if len(old) == len(c.Commitments) {
-		why = fmt.Sprint("that needs feature level ", fsm.PostQuantumLevel)
+	switch {
+	case len(old) == 0 || c.Purpose == fsm.PurposeCustodians:
+		return "", ""
+	case len(old) == len(c.Commitments): // the node has dropped this program's recipient too
+		return fmt.Sprint("that needs feature level ", fsm.PostQuantumLevel), "finish the upgrade (conclave help upgrade)"
+	}
+	who := strings.Join(old, ", ")
+	return "the program of " + who + " is too old", "have " + who + " install conclave 0.4 or later"
+}
+
+// warnOfClassical says once, as soon as the commitments show it, that the new master key will not be post-quantum.
+func (g *dealing) warnOfClassical(c fsm.Ceremony) {
+	committed := slices.ContainsFunc(g.participants, func(p *participant) bool { _, has := EntryOf(c, p.Name()); return has })
+	why, remedy := whyClassical(c)
+	if why == "" || !committed || g.warned || c.Phase == fsm.PhaseAborted {
+		return
 	}
 	g.warned = true
-	g.say.sayf("Warning: this master key is not post-quantum, because %s. See: conclave help rotate-master", why)
+	g.say.sayf("Warning: this master key will not be post-quantum, because %s. You can finish now and rotate it later. Otherwise press "+
+		"Ctrl-C, have %s abort the ceremony, %s, and start again.", why, opener(c), remedy)
+}
+
+// ClassicalWarning is for the end of a ceremony whose new master key is not post-quantum. It is empty after any other.
+func ClassicalWarning(c fsm.Ceremony) string {
+	why, remedy := whyClassical(c)
+	if why == "" {
+		return ""
+	}
+	return fmt.Sprintf("Warning: the new master key is not post-quantum, because %s. To fix that, %s, and then rotate the master key: "+
+		"conclave help rotate-master", why, remedy)
+}
+
+// rotationUndone warns that restoring the shares of a roster brings back a master key that the holder has seen replaced by a later dealing.
+// It is empty if that dealing kept the master key.
+func rotationUndone(who *ceremony.Identity, restored fsm.Roster, later fsm.CeremonyID) string {
+	shares := who.Shares()
+	i := slices.IndexFunc(shares, func(s ceremony.StoredShare) bool { return s.ClusterID == restored.ClusterID && s.Ceremony == later })
+	if i < 0 || shares[i].Generation <= max(restored.Generation, 1) {
+		return ""
+	}
+	form := ""
+	if ceremony.SealedPostQuantum(shares[i].Sealed) && !who.PostQuantum(restored) {
+		form = ", which is not post-quantum"
+	}
+	return fmt.Sprintf("Warning: the master key was rotated since. This restores the old shares of %s, and the old master key%s. Rotate it "+
+		"again immediately afterwards: conclave ceremony rotate-master.", CustodianNames(restored), form)
 }

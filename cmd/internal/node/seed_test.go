@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -159,6 +160,19 @@ func TestAPostQuantumMasterExtendsTheLogKey(t *testing.T) {
 		w.must(err)
 		if _, uses, err := readable(disk, recovered.Key()); err != nil || uses != 2 {
 			t.Errorf("the recovered key opens %d uses: %v", uses, err)
+		}
+
+		var told []recovery.Event
+		cfg, out = w.spare(), out+".partial"
+		q = w.asked(cfg, classical, nil, false, true)
+		r, err = recovery.Open(cfg, classical, nil, func(e recovery.Event) { told = append(told, e) })
+		w.must(err)
+		r.LogKeys = recovery.LogKeys{Of: disk, Out: out}
+		_, err = r.LogKeys.Load(true)
+		w.must(err)
+		_, err = r.Rehearse(w.ctx(), w.answerFiles(q))
+		if w.must(errors.Join(err, r.Close())); !slices.Contains(told, recovery.Event(recovery.PartialLogKey{Path: out})) {
+			t.Errorf("a classical backup gives a part of the log key, and the operator is told: %v", told)
 		}
 	})
 }

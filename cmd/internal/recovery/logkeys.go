@@ -1,9 +1,13 @@
 package recovery
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -14,7 +18,7 @@ import (
 type LogKeys struct {
 	// Files have the log keys of data directories that are given as later logs.
 	Files []string
-	// Of is a folder with a node's log. A rehearsal saves its key to the new file Out.
+	// Of is a folder with a node's log, or its data directory. A rehearsal saves its key to the new file Out.
 	Of, Out  string
 	deposits logkey.Deposits
 }
@@ -35,14 +39,19 @@ func (f *LogKeys) Load(rehearses bool) (keys []*datakey.Key, err error) {
 	if !rehearses {
 		return nil, kind.New(kind.InvalidArgument, "--log-key-of needs --rehearse and the custodians' answers", nil)
 	}
-	if f.deposits, err = logkey.ReadDeposits(f.Of); err != nil {
+	if f.deposits, err = logkey.ReadDeposits(f.Of); errors.Is(err, fs.ErrNotExist) {
+		if inside, missing := logkey.ReadDeposits(filepath.Join(f.Of, datadir.UsageDir)); !errors.Is(missing, fs.ErrNotExist) {
+			f.deposits, err = inside, missing
+		}
+	}
+	if err != nil {
 		return nil, fmt.Errorf("--log-key-of: %w", err)
 	}
 	return keys, wholefile.Vacant(f.Out)
 }
 
 // save writes the log key that was asked for, if any.
-func (f *LogKeys) save(with *ceremony.BackupIdentity) error {
+func (f *LogKeys) save(with *ceremony.BackupIdentity, tell Progress) error {
 	if f.Of == "" {
 		return nil
 	}
@@ -51,5 +60,11 @@ func (f *LogKeys) save(with *ceremony.BackupIdentity) error {
 		return fmt.Errorf("--log-key-of %s: %w", f.Of, err)
 	}
 	defer secret.Wipe()
-	return secret.Save(f.Out)
+	if err := secret.Save(f.Out); err != nil {
+		return err
+	}
+	if errors.Is(f.deposits.Check(with.Recipient()), logkey.ErrClassical) {
+		tell.of(PartialLogKey{f.Out})
+	}
+	return nil
 }

@@ -75,6 +75,14 @@ type KeysTried struct{ Done, All int }
 // DeviceKeepsKeys reports that a rehearsal could not wipe the keys that open the answers, because they are on a device.
 type DeviceKeepsKeys struct{}
 
+// ClassicalMaster reports that the restored cluster will have a master key that is not post-quantum.
+type ClassicalMaster struct{}
+
+// PartialLogKey reports a recovered log key that opens only the records from before the master key became post-quantum.
+type PartialLogKey struct{ Path string }
+
+func (ClassicalMaster) event() {}
+func (PartialLogKey) event()   {}
 func (Reply) event()           {}
 func (MadePIN) event()         {}
 func (Waiting) event()         {}

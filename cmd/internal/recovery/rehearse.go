@@ -68,7 +68,7 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 	if err != nil {
 		return done, err
 	}
-	if err := r.LogKeys.save(key); err != nil {
+	if err := r.LogKeys.save(key, r.tell); err != nil {
 		return done, err
 	}
 	state, err := content.State()

@@ -222,6 +222,8 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 		if n.Hybrid, err = ceremony.HybridKeyOf(r.token, n.RosterNode()); err != nil {
 			return epoch.Request{}, err
 		}
+	} else if !rehearsal {
+		r.tell.of(ClassicalMaster{})
 	}
 	if lacks := slices.DeleteFunc(slices.Clone(r.saved.Algorithms), func(a string) bool { return slices.Contains(n.Device.Algorithms, a) }); len(lacks) > 0 {
 		return epoch.Request{}, fmt.Errorf("the HSM of this node (%s) cannot use %s, which keys in the backup need: use another HSM",

@@ -291,6 +291,11 @@ func TestAKeyWithoutTheSecondSecretFindsNoForgery(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
+	var opened uint64
+	_, uses = usage.Walk(filepath.Join(dir, "usage"), old, func(e usage.Entry) error { opened = e.Sequence + 1; return nil })
+	if page, err := usage.ReadDir(filepath.Join(dir, "usage"), old, usage.Query{Limit: 1000}, opened); err != nil || len(page.Entries) == 0 {
+		t.Errorf("%d uses are listed before %v: %v", len(page.Entries), uses, err)
+	}
 	if read != 3 {
 		t.Errorf("%d events were read, want the 3 earlier ones", read)
 	}

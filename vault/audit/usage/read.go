@@ -139,6 +139,9 @@ func (p *Page) collect(path string, former *Layout, key *datakey.Key, q Query, d
 		if q.wants(e) {
 			p.Entries = append(p.Entries, e.asText())
 		}
+		if p.Next == durable { // the key may not open the next record
+			return errStop
+		}
 		return nil
 	}}
 	_, err := w.file()

@@ -42,7 +42,7 @@ func (p plugin) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	return hpke.Open(p.key, hpke.HKDFSHA384(), hpke.AES256GCM(), field("conclave/v1/ceremony/backup-pq"), stanzas[0].Body)
 }
 
-// TestABackupOpensWithoutConclave follows the steps in DESIGN.md with no code of ours, and with another implementation of HPKE.
+// TestABackupOpensWithoutConclave follows the manual's steps with no code of ours, and with another implementation of HPKE.
 func TestABackupOpensWithoutConclave(t *testing.T) {
 	c, file, manifest := saved(t)
 	order := elliptic.P384().Params().N

@@ -122,11 +122,14 @@ type record struct {
 	fsm.Ceremony
 	before, after fsm.Roster
 	dev           bool
+	// postQuantumSince is that of the master key in force now.
+	postQuantumSince fsm.Time
 }
 
 // of takes the minutes of a ceremony that has ended, but for what belongs to their writing.
 func of(s *fsm.State, c fsm.Ceremony) Minutes {
-	r := record{Ceremony: c, dev: s.Cluster().Dev}
+	master, _ := s.Master()
+	r := record{Ceremony: c, dev: s.Cluster().Dev, postQuantumSince: master.PostQuantumSince}
 	if chain := s.Rosters(); c.Setting.Roster > 0 && int(c.Setting.Roster) <= len(chain) {
 		r.before = chain[c.Setting.Roster-1]
 	}
@@ -262,6 +265,13 @@ func (r record) exceptions(m Minutes) []Exception {
 	add(r.Phase == fsm.PhaseAborted, "the ceremony did not reach its end", r.Reason)
 	add(r.Phase == fsm.PhaseAborted && r.Purpose.Changes() && r.Deal != nil,
 		fmt.Sprintf("any %d of its shares open the master until that is rotated", r.Roster.Threshold), "they were dealt before it was aborted")
+	// These are no fields of Facts, because release 0.3 refuses minutes with a field that it does not know.
+	rotated := r.Purpose == fsm.PurposeRotation && r.Phase == fsm.PhaseDone && r.Deal != nil
+	add(rotated && !r.Deal.PostQuantum(), "the new master key is not post-quantum",
+		"the program of a custodian was too old, or the cluster's upgrade was not complete")
+	add(rotated && r.Deal.PostQuantum() && !r.EndedAt.After(r.postQuantumSince),
+		"older backups expose the existing keys to a quantum computer: rotate those keys, and export each node's log key again",
+		"this is the cluster's first post-quantum master key")
 	add(r.after.Exception != "", r.after.Dependence(), r.after.Exception)
 	for _, s := range m.Shares {
 		add(s.Refused > 0, fmt.Sprintf("node %s refused a share of %s", s.Node, s.Custodian), s.Reason)

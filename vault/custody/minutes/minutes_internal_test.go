@@ -16,3 +16,19 @@ func TestMinutesSayThatAbortedSharesOpenTheMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestMinutesSayWhichRotationMadeTheMasterPostQuantum(t *testing.T) {
+	hybrid := &fsm.Deal{Backup: make([]byte, fsm.HybridBackupKeySize)}
+	for _, c := range []struct {
+		deal             *fsm.Deal
+		ended            fsm.Time
+		first, classical bool
+	}{{&fsm.Deal{}, 5, false, true}, {hybrid, 10, true, false}, {hybrid, 20, false, false}} {
+		r := record{postQuantumSince: 10}
+		r.Purpose, r.Phase, r.Deal, r.EndedAt = fsm.PurposeRotation, fsm.PhaseDone, c.deal, c.ended
+		said := fmt.Sprint(r.exceptions(Minutes{}))
+		if strings.Contains(said, "first post-quantum") != c.first || strings.Contains(said, "not post-quantum") != c.classical {
+			t.Errorf("ended at %d: the exceptions are %s", c.ended, said)
+		}
+	}
+}

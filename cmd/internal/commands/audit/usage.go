@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -208,8 +209,15 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 		e.Say("release %s wrote this usage log; it did not record refusals and reads", proof.FormerRelease)
 	}
 	node := "?" // only the record of a start names it
-	summary, err := files.walk(func(r usage.Entry) error { node = cmp.Or(r.Node, node); return nil })
-	if err != nil {
+	var last *usage.Entry
+	summary, err := files.walk(func(r usage.Entry) error { node, last = cmp.Or(r.Node, node), &r; return nil })
+	var unread []*vaultpb.UnansweredNode
+	if errors.Is(err, datakey.ErrIncomplete) && last != nil { // the key opens the records up to this one, and no later ones
+		summary.Next = last.Sequence + 1
+		unread = append(unread, &vaultpb.UnansweredNode{
+			Node: node, Error: fmt.Sprintf("those after %s cannot be read: %v", last.Time.UTC().Format(time.RFC3339), datakey.ErrIncomplete),
+		})
+	} else if err != nil {
 		return nil, err
 	}
 	names, err := keyNamesByID(ctx, c, key)
@@ -236,7 +244,7 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 		limit := cmp.Or(int(q.GetPageSize()), cli.MaxPage)
 		wanted := usage.Query{From: from, Limit: limit, KeyID: key, KeyName: names[key], Since: f.Since, Filter: f.Filter}
 		page, err := files.read(wanted, summary.Next)
-		reply := &vaultpb.ListUsesReply{}
+		reply := &vaultpb.ListUsesReply{Unanswered: slices.Clone(unread)}
 		for _, r := range page.Entries {
 			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
 			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))

@@ -117,5 +117,8 @@ func retired(r *vaultpb.Rotation) string {
 	if len(r.GetExcept()) > 0 {
 		text += fmt.Sprintf("No receipt of %s, which left: wipe their disks and tokens.\n", strings.Join(r.GetExcept(), ", "))
 	}
+	if note := advice.FirstPostQuantum(r); note != "" {
+		text += "\n" + note + "\n"
+	}
 	return text + "\nNext, each custodian drops the old share: conclave ceremony forget --identity FILE\n"
 }

@@ -1,6 +1,7 @@
 package custody
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -17,7 +18,8 @@ import (
 
 const changeHelp = "\n\nOne custodian starts the ceremony with --reason and the changes. The others pass only --identity. A " +
 	"threshold of the current custodians must take part, as must everyone who will receive a share. Each first sees the change and " +
-	"sixteen verification words, which must be the same for everyone. In scripts, pass the words with --roster.\n\n" +
+	"sixteen verification words, which must be the same for everyone. In scripts, pass the words with --roster. Without a " +
+	"terminal, or with --batch, the custodian who passes --reason is not asked: the command signs and gives their share at once.\n\n" +
 	"The old shares stay valid until the last new share is stored. If you are interrupted, run the same command again. See: conclave help "
 
 func changeCustodiansCommand(env Env) *cobra.Command {
@@ -106,7 +108,11 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodian.CustodianNames(c.Roster),
 		c.Roster.Threshold)
 	if c.Purpose == fsm.PurposeRotation {
-		return text + whatYouHold(files, advice.RotationStep(d.Rotation))
+		text += whatYouHold(files, advice.RotationStep(d.Rotation))
+		if note := cmp.Or(custodian.ClassicalWarning(c), advice.FirstPostQuantum(d.Rotation)); note != "" {
+			text += "\n" + note + "\n"
+		}
+		return text
 	}
 	if out := custodian.SharesOutside(d.Chain, c.Roster); out != "" {
 		text += "Warning: " + out + "\n\n"

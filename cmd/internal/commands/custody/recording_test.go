@@ -120,6 +120,7 @@ type watched struct {
 	alter  func(fsm.NodeID, hsm.Token) hsm.Token // gives the token that a node uses
 	// oldPrograms removes the custodians' post-quantum recipients, which release 0.3 does not send.
 	oldPrograms atomic.Bool
+	oldBob      atomic.Bool // the same for one custodian
 
 	oracle  oracle
 	secrets map[string][][]byte // by what they are
@@ -158,7 +159,7 @@ func (w *watched) restartFile(node fsm.NodeID) string {
 }
 
 func (w *watched) intercept(ctx context.Context, in any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if r, is := in.(*vaultpb.CommitEntropyRequest); is && w.oldPrograms.Load() {
+	if r, is := in.(*vaultpb.CommitEntropyRequest); is && (w.oldPrograms.Load() || w.oldBob.Load() && r.GetCustodian() == "bob") {
 		r.Recipient, r.RecipientSignature = "", nil
 	}
 	w.record(apiCalls, checked(proto.Marshal(in.(proto.Message))))

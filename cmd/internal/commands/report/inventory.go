@@ -142,7 +142,7 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 	for _, n := range nodes.GetItems() {
 		devices[n.GetId()] = n.GetHsm() + "; " + n.GetHsmLibrary()
 	}
-	listed, vulnerable, exposed, statuses := 0, 0, 0, map[Status]int{}
+	listed, vulnerable, exposed, otherwise, statuses := 0, 0, 0, 0, map[Status]int{}
 	err = s.eachPage(ctx, func(keys []*vaultpb.Key) error {
 		var page []item
 		for _, k := range keys {
@@ -152,6 +152,8 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 				exposed += min(len(it.QuantumExposure), 1)
 				if !it.QuantumSafe {
 					vulnerable++
+				} else if len(it.QuantumExposure) > 0 {
+					otherwise++
 				}
 			}
 		}
@@ -164,6 +166,11 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 		return err
 	}
 	s.missed(outside)
+	notes := s.quantumNotes(exposed)
+	if otherwise > 0 {
+		notes = slices.Insert(notes, 1, fmt.Sprintf("of those, with a quantum-safe algorithm but exposed by a backup or a transfer: %d "+
+			"(in -o wide, QUANTUM SAFE rates only the algorithm, and QUANTUM EXPOSURE gives every reason)", otherwise))
+	}
 	return out.End(struct {
 		basis
 		Statuses  map[Status]int    `json:"statuses"`
@@ -171,8 +178,8 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 		Nodes     map[string]string `json:"nodes"` // their devices and modules today
 		Master    master            `json:"master"`
 	}{s.basis, statuses, table.named(), devices, s.master},
-		s.notes(fmt.Sprintf("keys: %d; not acceptable today: %d; not quantum-safe: %d (by the table %q of %s)",
-			listed, listed-statuses[Acceptable], vulnerable, table.Title, table.Checked), s.quantumNotes(exposed)...))
+		s.notes(fmt.Sprintf("keys: %d; not acceptable today: %d; with an algorithm that is not quantum-safe: %d (by the table %q of %s)",
+			listed, listed-statuses[Acceptable], vulnerable, table.Title, table.Checked), notes...))
 }
 
 func (s *survey) item(k *vaultpb.Key, table *Strengths) item {

@@ -143,8 +143,8 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 	listflag.LinesVar(cmd.Flags(), &keys.Files, "log-key",
 		"`file` with the log key of a data directory in --log; without it the custodians' answers open that log (repeatable)")
 	cmd.Flags().StringVar(&keys.Of, "log-key-of", "",
-		"with --rehearse and --answer: the \"usage\" or \"log\" `folder` of a node whose HSM token is lost; only its file "+
-			logkey.DepositFile+" is read")
+		"with --rehearse and --answer: the data directory, or the \"usage\" or \"log\" `folder`, of a node whose HSM token is lost; "+
+			"only its file "+logkey.DepositFile+" is read")
 	cmd.Flags().StringVar(&keys.Out, "log-key-out", "", "new `file` for the log key of that node")
 	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")
 	guided.register(cmd)

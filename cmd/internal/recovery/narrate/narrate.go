@@ -35,6 +35,13 @@ func To(w io.Writer) recovery.Progress {
 			say(w, "%s brings the backup forward to %s", e.Path, e.Manifest.Time.Format(time.RFC3339))
 		case recovery.Replayed:
 			replayed(w, e.Event, e.Outcome)
+		case recovery.ClassicalMaster:
+			say(w, "the master key in this backup is not post-quantum, and a restore undoes any later rotation; rotate it afterwards: "+
+				"conclave help rotate-master")
+		case recovery.PartialLogKey:
+			say(w, "Warning: %s opens only the records from before the master key became post-quantum, because this backup is from that "+
+				"time. For the later records, repeat the rehearsal with a newer backup. That needs new answers, so ask the custodians to stay.",
+				e.Path)
 		case recovery.NoIncrement:
 			say(w, "no increment is read (%s), so any keys made after %s are left out", e.Path, e.After.Format(time.RFC3339))
 		case recovery.KeysMissing:

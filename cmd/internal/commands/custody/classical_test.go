@@ -1,0 +1,76 @@
+package custody_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/custody/epoch"
+)
+
+func TestAnOldProgramIsToldToUpgrade(t *testing.T) {
+	c, p, _ := replacing(t, false)
+	for _, h := range []*custodian.Holder{p.holders[0], p.holders[3]} { // a custodian and a newcomer
+		_, err := c.as(t, h).GetRosters(within(t), &vaultpb.GetRostersRequest{})
+		if kind.Of(err) != kind.Unsupported || !strings.Contains(err.Error(), "upgrade") {
+			t.Errorf("%s: %v", h.Name(), err)
+		}
+	}
+	if _, err := c.api.GetRosters(within(t), &vaultpb.GetRostersRequest{}); err != nil {
+		t.Errorf("an administrator opens no share: %v", err)
+	}
+}
+
+func wantInOrder(t *testing.T, screen string, texts ...string) {
+	t.Helper()
+	rest := strings.Join(strings.Fields(screen), " ")
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Fatalf("%q is missing, or comes too early, in:\n%s", text, screen)
+		}
+	}
+}
+
+// classicalCluster has the master key that custodians get if one of them has an old program.
+func classicalCluster(t *testing.T) *watched {
+	t.Helper()
+	w := watch(t, unaltered)
+	w.oldBob.Store(true)
+	hold(t, w.cluster, 2, &people{cards: w.people.cards[:2], holders: w.people.holders[:2]})
+	return w
+}
+
+// rotates returns what alice and bob see.
+func (w *watched) rotates() string {
+	w.t.Helper()
+	e := &terminal{t: w.t, cluster: w.cluster}
+	w.must(e.run("ceremony", "rotate-master", "--reason", "due", "--identity", w.people.paths["alice"], "--identity", w.people.paths["bob"]))
+	return e.stderr.String() + e.text
+}
+
+func TestARotationThatStaysClassicalWarnsBeforeTheDeal(t *testing.T) {
+	wantInOrder(t, classicalCluster(t).rotates(), "post-quantum only if everyone", "alice signed",
+		"will not be post-quantum, because the program of bob", "sent the contribution", "3. Next", "have bob install")
+}
+
+func TestTheFirstPostQuantumRotationAndItsUndoingAreAnnounced(t *testing.T) {
+	w := classicalCluster(t)
+	s := w.state()
+	w.oldBob.Store(false)
+	wantInOrder(t, w.rotates(), "3. Next", "is now post-quantum", "rotate those keys", "log key again")
+
+	before, _ := s.Roster()
+	next := before
+	next.Version, next.Previous, next.Nodes, next.Signatures = 2, fsm.RosterHash(before), before.Nodes[:1], nil
+	r := epoch.Request{Chain: s.Rosters(), Begin: fsm.BeginEpoch{Epoch: 2, Roster: next, Expires: fsm.TimeOf(time.Now().Add(time.Hour))}}
+	var screen string
+	if _, err := (custodian.Knowledge{}).Sign(w.people.open(t, "alice"), r, func(line string) { screen += line + "\n" }); err == nil {
+		t.Error("signed without an answer")
+	}
+	wantInOrder(t, screen, "the old master key, which is not post-quantum", "afterwards: conclave ceremony rotate-master")
+}
