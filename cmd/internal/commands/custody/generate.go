@@ -67,7 +67,7 @@ func registerException(cmd *cobra.Command, exception *string) {
 }
 
 func registerWords(cmd *cobra.Command, words *string) {
-	cmd.Flags().StringVar(words, "roster", "", "expected verification `words` or hash of the ceremony, in place of the question at a terminal")
+	cmd.Flags().StringVar(words, "roster", "", "expected verification `words` or hash of the ceremony (replaces the prompt)")
 }
 
 // confirmWords asks whether everybody sees the same verification words.

@@ -40,8 +40,8 @@ func To(w io.Writer) recovery.Progress {
 				"conclave help rotate-master")
 		case recovery.PartialLogKey:
 			say(w, "Warning: %s opens only the records from before the master key became post-quantum, because this backup is from that "+
-				"time. For the later records, repeat the rehearsal with a newer backup. That needs new answers, so ask the custodians to stay.",
-				e.Path)
+				"time. For the later records, repeat the rehearsal with a newer backup. That needs new answers, so ask the "+
+				"custodians to stay.", e.Path)
 		case recovery.NoIncrement:
 			say(w, "no increment is read (%s), so any keys made after %s are left out", e.Path, e.After.Format(time.RFC3339))
 		case recovery.KeysMissing:
