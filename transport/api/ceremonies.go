@@ -187,7 +187,7 @@ func (s ceremoniesServer) GetRosters(ctx context.Context, q *vaultpb.GetRostersR
 		// A custodian's program makes this call before it opens a share, so it is the only chance to explain why the share would not open.
 		if err == nil && r.Master.PostQuantum() && c.ID.Role() == fsm.RoleCustodian && !q.GetPostQuantum() {
 			return nil, kind.New(kind.Unsupported, "the master key is post-quantum, and your conclave program is too old for its shares: "+
-				"upgrade to release 0.4 or later, and run the same command again. Nothing is wrong with your identity file", nil)
+				"upgrade to release 0.4 or later, and run the same command again. Your identity file is not the cause", nil)
 		}
 		return mastersToPB(r), err
 	})
