@@ -79,7 +79,7 @@ func typeOf(name string) (_ attributeType, rank int, _ error) {
 	}
 	if _, err := parseOID(name); err != nil {
 		return attributeType{}, 0, fmt.Errorf("%.40q is not a subject attribute; use CN, O, OU, C, ST, L, DC, UID, serialNumber, another "+
-			"name from conclave help ca, or an object identifier", name)
+			"name from conclave help protocols, or an object identifier", name)
 	}
 	return attributeType{name: name, oid: name}, len(attributeTypes), nil
 }
