@@ -81,7 +81,7 @@ func TestThePage(t *testing.T) {
 	k, c := newKubelet(t), rig.Start(t)
 	page := c.Page(t, "secrets.md#kubernetes", "/etc/kubernetes", c.Dir, "/run/conclave-kms", c.Dir+"/run", "registry.example/conclave", k.id,
 		"10.0.0.1:7443,10.0.0.2:7443,10.0.0.3:7443", c.Getenv("CONCLAVE_ADDR"))
-	page.Next("pki issue")
+	page.Next("client-cert issue")
 	pod := decode(t, page.Take("yaml"))[0].(*corev1.Pod)
 	file := filepath.Join(c.Dir, "encryption.yaml")
 	must(t, os.WriteFile(file, []byte(page.Take("yaml")), 0o600))
