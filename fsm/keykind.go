@@ -221,7 +221,7 @@ var keyKinds = [...]KeyKind{
 		Rotation: RotatesByTime, ClassPeriods: true,
 		Described: true, CreatedBy: createdByTang, NoSuccessor: noTangSuccessor,
 		Remedies: []Remedy{
-			{"publish", "conclave tang get MACHINE   # use the new thp for every new binding"},
+			{"publish", "conclave tang show MACHINE   # use the new thp for every new binding"},
 			{"rebind", "bind again each disk that was bound since the compromise: conclave help tang"},
 		},
 	},

@@ -199,7 +199,8 @@ func TestACertificateIsDeniedByAllRules(t *testing.T) {
 	must(t, err)
 	_, err = admin.DenyForeign(t.Context(), &vaultpb.DenyForeignRequest{Name: "jobs", Serial: "0x" + pki.Serial(shown.Leaf), Reason: "in a log"})
 	must(t, err)
-	if err := signs(t, api, "one"); kind.Of(err) != kind.Unauthenticated || !strings.Contains(err.Error(), "pki deny jobs --serial 0x"+pki.Serial(shown.Leaf)+" --undo") {
+	if err := signs(t, api, "one"); kind.Of(err) != kind.Unauthenticated ||
+		!strings.Contains(err.Error(), "client-cert deny jobs --serial 0x"+pki.Serial(shown.Leaf)+" --undo") {
 		t.Errorf("%v", err)
 	}
 }

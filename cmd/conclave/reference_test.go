@@ -104,7 +104,7 @@ func contents(p *page) {
 
 func commandPage(p *page) {
 	const columns = 76 // conclave help indents a block by 4
-	repeated := regexp.MustCompile(`(?m)^ +-h, --help .*\n|^Flags of every command.*\n|^Manual: (?s:.*)`)
+	repeated := regexp.MustCompile(`(?m)^ +-h, --help .*\n|^Flags of every command.*\n`)
 	var add func(c *cobra.Command)
 	add = func(c *cobra.Command) {
 		p.heading(c.CommandPath())

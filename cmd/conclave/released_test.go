@@ -185,8 +185,8 @@ hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 8192, threads:
 func (s *shell) serve() {
 	const custodians = " --batch --identity custodians/alice.identity --identity custodians/bob.identity"
 	s.start("server --config n1.yaml")
-	s.run("ceremony unseal" + custodians)
-	key := s.run("pki request --name dora --field key_sha256")
+	s.run("unseal" + custodians)
+	key := s.run("client-cert request --name dora --field key_sha256")
 	s.run("ceremony appoint --request dora.csr --fingerprint " + key + custodians)
 	s.env = append(s.env, "CONCLAVE_CERT=dora.crt", "CONCLAVE_KEY=dora.key")
 	s.run("clock confirm") // the cluster has been off since the release

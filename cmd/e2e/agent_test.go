@@ -27,7 +27,7 @@ func TestTokensAndTheAgent(t *testing.T) {
 	admin.bash(t, "trap 'kill %1; wait' EXIT; echo hello >message\n"+manualtest.Open(t, "credentials.md#tokens").Script())
 	admin.refuses(t, 4, "was revoked", "sign", "store/invoices", "--in", "message", "--token-file", "shop.token")
 
-	admin.ok(t, "pki", "issue", "--role", "user", "--name", "shop", "--ttl", "60s", "--returning")
+	admin.ok(t, "client-cert", "issue", "--role", "user", "--name", "shop", "--ttl", "60s", "--returning")
 	for _, file := range []string{"renewed.token", "forgotten.token"} {
 		admin.ok(t, "token", "create", "--name", "shop", "--ttl", "60s", "--max-ttl", "1h", "--out", file)
 	}
@@ -61,7 +61,7 @@ func TestTokensAndTheAgent(t *testing.T) {
 		return nil
 	})
 	admin.refuses(t, 4, "expired", "key", "list", "--token-file", "forgotten.token")
-	admin.ok(t, "pki", "revoke", "--role", "user", "--name", "shop")
+	admin.ok(t, "client-cert", "revoke", "--role", "user", "--name", "shop")
 	for _, at := range agents {
 		if err := sign(at); kind.Of(err) != kind.Unauthenticated {
 			t.Errorf("after the dismissal: %v", err)

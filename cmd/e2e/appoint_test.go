@@ -56,7 +56,7 @@ func TestNoAdministratorIsLeft(t *testing.T) {
 	var made struct {
 		Key string `json:"key_sha256"`
 	}
-	c.admin.document(t, &made, "pki", "request", "--name", "dora", "--out", request)
+	c.admin.document(t, &made, "client-cert", "request", "--name", "dora", "--out", request)
 	appoint := func(who string) []string {
 		return append([]string{"ceremony", "appoint", "--request", request + ".csr", "--fingerprint", made.Key}, c.as(who)...)
 	}
@@ -75,9 +75,9 @@ func TestNoAdministratorIsLeft(t *testing.T) {
 	}
 	c.admin.ok(t, appoint("carol")...)
 	dora := c.admin.with("CONCLAVE_CERT", request+".crt").with("CONCLAVE_KEY", request+".key")
-	dora.ok(t, "pki", "issue", "--role", "user", "--name", "app", "--out", c.secrets)
+	dora.ok(t, "client-cert", "issue", "--role", "user", "--name", "app", "--out", c.secrets)
 	for _, who := range []string{"alice", "bob"} {
-		c.admin.ok(t, append([]string{"ceremony", "unseal"}, c.as(who)...)...)
+		c.admin.ok(t, append([]string{"unseal"}, c.as(who)...)...)
 	}
 	dora.ok(t, "key", "create", "pay", "--algorithm", "ed25519")
 	app := c.admin.with("CONCLAVE_CERT", filepath.Join(c.secrets, "app.crt")).with("CONCLAVE_KEY", filepath.Join(c.secrets, "app.key"))
@@ -92,9 +92,9 @@ func (c *ownCluster) despiteCarol(t *testing.T) {
 	var hers, made struct {
 		Key string `json:"key_sha256"`
 	}
-	c.admin.document(t, &hers, "pki", "request", "--name", "eve", "--out", eve)
+	c.admin.document(t, &hers, "client-cert", "request", "--name", "eve", "--out", eve)
 	c.admin.ok(t, append([]string{"ceremony", "appoint", "--request", eve + ".csr", "--fingerprint", hers.Key}, c.as("carol")...)...)
-	c.admin.document(t, &made, "pki", "request", "--name", "erin", "--out", erin)
+	c.admin.document(t, &made, "client-cert", "request", "--name", "erin", "--out", erin)
 	here := []string{"dora.csr", erin + ".csr", "SHA256", made.Key, "--identity alice.identity", "", "--identity bob.identity", ""}
 	begun := manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony new", here...)
 	id := c.admin.field(t, "ceremony", append(begun, c.as("alice")...)...)

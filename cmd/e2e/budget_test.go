@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// budgetDocument is the part of `conclave key get -o json` that tells of uses.
+// budgetDocument is the part of `conclave key show -o json` that tells of uses.
 type budgetDocument struct {
 	Budget *struct {
 		SpentOperations    uint64     `json:"spent_operations"`
@@ -32,7 +32,7 @@ type budgetDocument struct {
 func usesOf(t *testing.T, who caller, name string) budgetDocument {
 	t.Helper()
 	var d budgetDocument
-	who.document(t, &d, "key", "get", name)
+	who.document(t, &d, "key", "show", name)
 	return d
 }
 
@@ -69,7 +69,7 @@ func budgets(t *testing.T, c *devCluster) {
 	const limit = 240
 	newSigningKey(t, c, "budget/shared")
 	who, m := c.admin, file(t, []byte("x"))
-	who.ok(t, "key", "budget", "budget/shared", "--ops", "240")
+	who.ok(t, "key", "limit", "budget/shared", "--ops", "240")
 	if got := c.exhaust(t, "budget/shared", c.nodes...); got > limit || got < limit-limit/4 {
 		t.Errorf("%d operations with a budget of %d", got, limit)
 	}
@@ -84,16 +84,16 @@ func budgets(t *testing.T, c *devCluster) {
 		}
 		return nil
 	})
-	who.ok(t, "key", "budget", "budget/shared", "--ops", "241", "--exact")
-	c.admin.refuses(t, 2, "is needed", "key", "budget", "budget/shared")
+	who.ok(t, "key", "limit", "budget/shared", "--ops", "241", "--exact")
+	c.admin.refuses(t, 2, "is needed", "key", "limit", "budget/shared")
 
 	// Of the last one there is one.
 	newSigningKey(t, c, "budget/last")
-	who.ok(t, "key", "budget", "budget/last", "--ops", "1", "--per", "87600h")
+	who.ok(t, "key", "limit", "budget/last", "--ops", "1", "--per", "87600h")
 	if got := c.exhaust(t, "budget/last", c.nodes...); got != 1 {
 		t.Errorf("the last operation was done %d times", got)
 	}
-	who.ok(t, "key", "budget", "budget/last", "--none")
+	who.ok(t, "key", "limit", "budget/last", "--none")
 	who.ok(t, "sign", "budget/last", "--in", m)
 }
 
@@ -102,7 +102,7 @@ func budgets(t *testing.T, c *devCluster) {
 func lowerBudget(t *testing.T, c *devCluster) {
 	newSigningKey(t, c, "budget/lower")
 	n := c.follower(t)
-	c.admin.ok(t, "key", "budget", "budget/lower", "--ops", "120000")
+	c.admin.ok(t, "key", "limit", "budget/lower", "--ops", "120000")
 	direct := c.sdk(t, c.admin, n.api)
 	eventually(t, 30*time.Second, "the node signs", func() error { return signsAt(t.Context(), direct, n.id, "budget/lower") })
 	h := c.hammer(t, n, "budget/lower")
@@ -139,7 +139,7 @@ func killedWithABudget(t *testing.T, c *devCluster) {
 	const limit = 240
 	newSigningKey(t, c, "budget/killed")
 	n := c.follower(t)
-	c.admin.ok(t, "key", "budget", "budget/killed", "--ops", "240")
+	c.admin.ok(t, "key", "limit", "budget/killed", "--ops", "240")
 	direct := c.sdk(t, c.admin, n.api)
 	done := 0
 	eventually(t, 30*time.Second, "the node signs", func() error {

@@ -114,7 +114,7 @@ func (p *troupe) follow(all []advice) map[string]bool {
 			remedies = append(remedies, remedy)
 		}
 	}
-	if i := slices.Index(remedies, "conclave approval require grant 1"); i >= 0 { // after it nobody gets a right without a custodian
+	if i := slices.Index(remedies, "conclave request require grant 1"); i >= 0 { // after it nobody gets a right without a custodian
 		remedies = append(remedies[:i:i], append(remedies[i+1:], remedies[i])...)
 	}
 	for i, remedy := range remedies {
@@ -124,10 +124,10 @@ func (p *troupe) follow(all []advice) map[string]bool {
 		case strings.Contains(remedy, " KEY"):
 			admin.ok(p, "key", "create", name, "--algorithm", "aes-256-gcm", "--exportable")
 		case strings.Contains(remedy, " NAME"):
-			admin.ok(p, "pki", "issue", "--role", "administrator", "--name", name)
+			admin.ok(p, "client-cert", "issue", "--role", "administrator", "--name", name)
 		case strings.Contains(remedy, " GRANT"):
 			admin.ok(p, "grant", "auditor/audrey", "verify", name)
-			p.words["GRANT"] = admin.field(p, "items.0.id", "grants", "list", "--path", name)
+			p.words["GRANT"] = admin.field(p, "items.0.id", "grant", "list", "--path", name)
 		}
 		var code []byte
 		for command := range strings.SplitSeq(remedy, "\n") {

@@ -27,7 +27,7 @@ func (p *troupe) awaitEvent(name string) {
 // hasNoEvent looks through a new auditor, from whom none is hidden.
 func (p *troupe) hasNoEvent() {
 	p.Helper()
-	p.who("").ok(p, "pki", "issue", "--role", "auditor", "--name", "lookout")
+	p.who("").ok(p, "client-cert", "issue", "--role", "auditor", "--name", "lookout")
 	if o := p.who("lookout").run(p, "alerts"); o.code != 0 && o.code != 11 || o.has("--acknowledge") == nil {
 		p.Errorf("the examples have left an event: %s", o)
 	}
@@ -40,7 +40,8 @@ func TestDecoy(t *testing.T) {
 	p.sees(b, "key update", `^decoy +(yes|true)$`)
 	p.until(b, "alerts")
 	p.awaitEvent("decoy-touched")
-	p.sees(b, "alerts", `intruder tried key.get with key payments/master, from 127`, `next: conclave pki revoke --role user --name intruder`)
+	p.sees(b, "alerts", `intruder tried key.get with key payments/master, from 127`,
+		`next: conclave client-cert revoke --role user --name intruder`)
 	p.until(b, "")
 	p.hasNoEvent()
 }

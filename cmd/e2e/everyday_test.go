@@ -54,7 +54,7 @@ func everyDay(t *testing.T, c *devCluster) {
 			return err
 		}
 		who.at(c.nodes[0].api).ok(t, "sign", "shared", "--in", "message")
-		id := who.field(t, "id", "key", "get", "shared")
+		id := who.field(t, "id", "key", "show", "shared")
 		named, offline := who.ok(t, "usage", "list", "--data-dir", kept, "--log-key", key, "--key", "shared"), who.at().ok(t, "usage", "list", "--data-dir", kept, "--log-key", key, "--key", id, "-o", "wide")
 		if !regexp.MustCompile(`n1 +sign +shared`).MatchString(named.out) || !strings.Contains(offline.out, id) || strings.Contains(named.out, "payments") {
 			return errors.New(named.out + offline.out)

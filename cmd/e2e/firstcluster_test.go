@@ -166,7 +166,7 @@ func TestTheFirstClusterTakesTwelveCommands(t *testing.T) {
 	s.holdCeremony()
 
 	ca := read(t, caFile)
-	if bytes.Contains(ca, temporary) || string(ca) != s.admin.ok(t, "pki", "authority", "--out", "-").out {
+	if bytes.Contains(ca, temporary) || string(ca) != s.admin.ok(t, "client-cert", "authority", "--out", "-").out {
 		t.Errorf("the administrator does not trust exactly the cluster's own CA:\n%s", ca)
 	}
 	mode(t, caFile, 0o640)

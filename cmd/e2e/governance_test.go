@@ -130,8 +130,8 @@ func (p *troupe) onboarding() {
 		return p.who("").run(p, "deny", "till", "sign", "checkout", "--dry-run").has("would have refused 1 uses")
 	})
 	p.sees(b, "deny till sign checkout --dry-run", `^user/till +sign +checkout/api +127.0.0.1 +1 .* deny \w+`)
-	p.words["INDEX"] = p.admin.field(p, "index", "grants", "list")
-	p.sees(b, "grants history", `added +\w+ +till +NOT sign +checkout`)
+	p.words["INDEX"] = p.admin.field(p, "index", "grant", "list")
+	p.sees(b, "grant history", `added +\w+ +till +NOT sign +checkout`)
 	p.until(b, "")
 }
 
@@ -140,7 +140,7 @@ func (p *troupe) fourEyes() {
 	p.sees(b, "key destroy", `needs 2 of @officers and has 0 \(it can be approved by olga, omar, otto\)`)
 	p.sees(b, "request show", `^Destroy all versions of key old/ledger$`, `^ +destroys +version 1$`)
 	p.sees(b, "request wait", `^state +executed`)
-	if state := p.admin.field(p, "state", "key", "get", "old/ledger"); state != "destroy-scheduled" {
+	if state := p.admin.field(p, "state", "key", "show", "old/ledger"); state != "destroy-scheduled" {
 		p.Errorf("the key is %s", state)
 	}
 	p.sees(b, "request approve", `sha256 +a871d4eae97bd60d`)
@@ -151,7 +151,7 @@ func (p *troupe) stolenKey() {
 	admin := p.who("")
 	admin.ok(p, "key", "create", "shop/cards", "--algorithm", "aes-256-gcm", "--label", "team=shop")
 	admin.ok(p, "encrypt", "shop/cards", "--in", "message", "--out", "card.enc")
-	admin.ok(p, "pki", "issue", "--role", "user", "--name", "mover")
+	admin.ok(p, "client-cert", "issue", "--role", "user", "--name", "mover")
 	eventually(p, 30*time.Second, "the usage logs have the encryption", func() error { return admin.run(p, "incident", "shop/cards").has("127.0.0.1") })
 	b := manualtest.Open(p.T, "compromise.md#stolen-key")
 	p.sees(b, "incident", `encrypt +shop/cards +127.0.0.1 +1 `, `^suspend +not needed`, `^record +to do`)
@@ -165,7 +165,7 @@ func (p *troupe) audit() {
 	b := manualtest.Open(p.T, "reports.md#access-review")
 	p.sees(b, "who-can key.destroy", `^lena +yes +grant \w+ to @checkout-leads`)
 	p.sees(b, "log list", `signature=[0-9a-f]{64}`)
-	p.words["GRANT"] = p.admin.field(p, "items.0.id", "grants", "list", "--who", "till")
+	p.words["GRANT"] = p.admin.field(p, "items.0.id", "grant", "list", "--who", "till")
 	p.sees(b, "log list", `confirmed.*signature=`, `removed.*signature=`)
 	p.who("till").exits(p, 4, "sign", "checkout/api", "--in", "message")
 }

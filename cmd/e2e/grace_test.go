@@ -89,7 +89,7 @@ func TestDecryptWithoutAQuorum(t *testing.T) {
 		t.Errorf("after %s: %s", took, told)
 	}
 	admin.ok(t, "key", "suspend", "pay", "--reason", "a drill")
-	for _, shows := range [][]string{{"key", "get", "etcd"}, {"status"}} {
+	for _, shows := range [][]string{{"key", "show", "etcd"}, {"status"}} {
 		if err := admin.run(t, shows...).has(last.id + " may decrypt until 2"); err != nil {
 			t.Error(err)
 		}
@@ -97,12 +97,12 @@ func TestDecryptWithoutAQuorum(t *testing.T) {
 	for range 2 { // the second run has less to do, and is no more done than the first
 		admin.refuses(t, 6, last.id+" may decrypt until ", "incident", "twin", "--reason", "a drill", "--yes", "--timeout", "2m")
 	}
-	if version := strings.TrimSpace(admin.field(t, "primary_version", "key", "get", "twin")); version == "1" {
+	if version := strings.TrimSpace(admin.field(t, "primary_version", "key", "show", "twin")); version == "1" {
 		t.Error("the incident did not get as far as the rotation")
 	}
 	resume()
 	eventually(t, 30*time.Second, "the suspension is done", func() error {
-		if state := strings.TrimSpace(admin.field(t, "barrier.state", "key", "get", "etcd")); state != "done" {
+		if state := strings.TrimSpace(admin.field(t, "barrier.state", "key", "show", "etcd")); state != "done" {
 			return errors.New(state)
 		}
 		return nil
@@ -139,7 +139,8 @@ func TestATheftWithALostNode(t *testing.T) {
 	second.at(others...).refuses(t, 4, "recorded as compromised", sign...)
 
 	resume()
-	eventually(t, 90*time.Second, "the report is in force", func() error { return admin.run(t, "key", "get", "first", "--field", "barrier.state").has("done") })
+	eventually(t, 90*time.Second, "the report is in force",
+		func() error { return admin.run(t, "key", "show", "first", "--field", "barrier.state").has("done") })
 	first.at(last.api).exits(t, 4, sign...)
 	c.healthy(t)
 }

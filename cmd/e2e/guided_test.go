@@ -279,7 +279,7 @@ func TestGuidedRecoveryMixesWithSingleSteps(t *testing.T) {
 		Key   string `json:"key_sha256"`
 		Words string `json:"key_words"`
 	}
-	c.admin.document(t, &made, "pki", "request", "--name", "dora")
+	c.admin.document(t, &made, "client-cert", "request", "--name", "dora")
 	dora := made.Key
 	plain := []string{"recover", "--config", last.config(), "--reason", "a fire"}
 	with := func(flags ...string) []string { return slices.Concat(plain, flags) }

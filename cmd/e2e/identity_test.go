@@ -33,8 +33,9 @@ func usersSeeTheirKeys(t *testing.T, c *devCluster) {
 	for _, n := range c.nodes {
 		user := c.user.at(n.api)
 		user.ok(t, "sign", "mine/a", "--in", m)
-		user.ok(t, "key", "get", "mine/a")
-		for _, args := range [][]string{{"sign", "NAME", "--in", m}, {"key", "get", "NAME"}, {"key", "public", "NAME"}, {"key", "history", "NAME"}, {"mac", "NAME", "--in", m}} {
+		user.ok(t, "key", "show", "mine/a")
+		for _, args := range [][]string{{"sign", "NAME", "--in", m}, {"key", "show", "NAME"}, {"key", "public", "NAME"},
+			{"key", "history", "NAME"}, {"mac", "NAME", "--in", m}} {
 			forbidden := user.exits(t, 4, named(args, "theirs/a")...)
 			absent := user.exits(t, 4, named(args, "nobodys/a")...)
 			if refusal(forbidden, "theirs/a") != refusal(absent, "nobodys/a") || forbidden.out != absent.out {
@@ -47,7 +48,8 @@ func usersSeeTheirKeys(t *testing.T, c *devCluster) {
 	}
 	for _, args := range [][]string{
 		{"key", "create", "user/x", "--algorithm", c.signer()}, {"key", "rotate", "mine/a"}, {"key", "suspend", "mine/a", "--reason", "x"},
-		{"key", "destroy", "mine/a"}, {"seal"}, {"node", "token", "n9"}, {"log", "list"}, {"pki", "issue", "--role", "administrator", "--name", "me", "--out", t.TempDir()},
+		{"key", "destroy", "mine/a"}, {"seal"}, {"node", "token", "n9"}, {"log", "list"}, {"client-cert", "issue", "--role", "administrator",
+			"--name", "me", "--out", t.TempDir()},
 	} {
 		c.user.exits(t, 4, args...)
 	}
@@ -66,7 +68,7 @@ func named(args []string, name string) []string {
 func (c *cluster) issued(t *testing.T, role, name string, more ...string) caller {
 	t.Helper()
 	dir := t.TempDir()
-	c.admin.ok(t, append([]string{"pki", "issue", "--role", role, "--name", name, "--out", dir}, more...)...)
+	c.admin.ok(t, append([]string{"client-cert", "issue", "--role", role, "--name", name, "--out", dir}, more...)...)
 	mode(t, filepath.Join(dir, name+".key"), 0o600)
 	return c.admin.with("CONCLAVE_CERT", filepath.Join(dir, name+".crt")).with("CONCLAVE_KEY", filepath.Join(dir, name+".key"))
 }
@@ -80,16 +82,17 @@ func rolesAreTakenAway(t *testing.T, c *devCluster) {
 	if err := signsAt(t.Context(), open, c.nodes[2].id, "leaver/a"); err != nil {
 		t.Fatal(err)
 	}
-	admin.ok(t, "pki", "revoke", "--role", "user", "--name", "leaver", "--reason", "left")
+	admin.ok(t, "client-cert", "revoke", "--role", "user", "--name", "leaver", "--reason", "left")
 	if err := signsAt(t.Context(), open, c.nodes[2].id, "leaver/a"); err == nil {
 		t.Error("a connection that was open before the revocation still signs")
 	}
-	c.admin.ok(t, "pki", "revoke", "--role", "administrator", "--name", "second", "--reason", "left too")
+	c.admin.ok(t, "client-cert", "revoke", "--role", "administrator", "--name", "second", "--reason", "left too")
 	for _, n := range c.nodes {
 		user.at(n.api).exits(t, 4, "sign", "leaver/a", "--in", m)
-		admin.at(n.api).exits(t, 4, "key", "get", "leaver/a")
+		admin.at(n.api).exits(t, 4, "key", "show", "leaver/a")
 	}
-	c.admin.refuses(t, 10, "--returning", "pki", "issue", "--role", "user", "--name", "leaver", "--out", t.TempDir()) // it could be somebody else
+	// it could be somebody else
+	c.admin.refuses(t, 10, "--returning", "client-cert", "issue", "--role", "user", "--name", "leaver", "--out", t.TempDir())
 	again := c.issued(t, "user", "leaver", "--returning")
 	again.ok(t, "sign", "leaver/a", "--in", m)
 }
@@ -202,12 +205,13 @@ func strangersAreRefused(t *testing.T, c *devCluster) {
 	for _, n := range c.nodes {
 		for _, args := range [][]string{
 			{"status"}, {"key", "list"}, {"sign", "dev/probe", "--in", file(t, []byte("x"))}, {"key", "create", "stranger/a", "--algorithm", c.signer()},
-			{"watch", "--limit", "1"}, {"log", "list"}, {"node", "token", "n9"}, {"pki", "issue", "--role", "administrator", "--name", "me", "--out", t.TempDir()}, {"seal"},
+			{"watch", "--limit", "1"}, {"log", "list"}, {"node", "token", "n9"}, {"client-cert", "issue", "--role", "administrator", "--name",
+				"me", "--out", t.TempDir()}, {"seal"},
 		} {
 			forger.at(n.api).refuses(t, 4, "is not recorded in this cluster", args...)
 		}
 	}
-	c.admin.exits(t, 3, "key", "get", "stranger/a")
+	c.admin.exits(t, 3, "key", "show", "stranger/a")
 	mixed := presents(t, c.admin, read(t, c.admin.env["CONCLAVE_CERT"]), read(t, c.user.env["CONCLAVE_KEY"]))
 	mixed.exits(t, 2, "key", "list") // a certificate with another's key
 	c.admin.with("CONCLAVE_CACERT", file(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw}))).

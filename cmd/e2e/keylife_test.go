@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// keyDocument is `conclave key get -o json`.
+// keyDocument is `conclave key show -o json`.
 type keyDocument struct {
 	ID             string            `json:"id"`
 	Name           string            `json:"name"`
@@ -36,7 +36,7 @@ type keyDocument struct {
 func key(t *testing.T, who caller, name string) keyDocument {
 	t.Helper()
 	var k keyDocument
-	who.document(t, &k, "key", "get", name)
+	who.document(t, &k, "key", "show", name)
 	return k
 }
 
@@ -233,7 +233,7 @@ func versions(t *testing.T, c *devCluster) {
 	for range 2 {
 		who.ok(t, "key", "rotate", "life/v")
 	}
-	if v := who.field(t, "primary_version", "key", "get", "life/v"); v != "3" {
+	if v := who.field(t, "primary_version", "key", "show", "life/v"); v != "3" {
 		t.Errorf("the primary version is %s", v)
 	}
 	if got := who.ok(t, "decrypt", "life/v", "--in", old).out; got != "of version one" {
@@ -254,10 +254,10 @@ func versions(t *testing.T, c *devCluster) {
 
 	// Others know a signing key by its public half: what an old version was pinned for goes on, and no date changes that.
 	who.ok(t, "key", "create", "life/pinned", "--algorithm", c.signer())
-	if at := who.field(t, "next_rotation_at", "key", "get", "life/pinned"); at != "" {
+	if at := who.field(t, "next_rotation_at", "key", "show", "life/pinned"); at != "" {
 		t.Errorf("a signing key rotates by itself at %s", at)
 	}
-	if at := who.field(t, "next_rotation_at", "key", "get", "life/v"); at == "" {
+	if at := who.field(t, "next_rotation_at", "key", "show", "life/v"); at == "" {
 		t.Error("an encryption key of class standard has no next rotation")
 	}
 	pinned := who.ok(t, "key", "public", "life/pinned").out
@@ -284,9 +284,12 @@ func badArguments(t *testing.T, c *devCluster) {
 		create("bad/a", "--class", "imaginary"), create("bad/a", "--label", "no-equals"), create("bad/a", "--no-such-flag"),
 		create(""), create("bad name"), create("/bad"), create("bad/"), create("bad//name"), create("../bad"), create("bäd"), create("-bad"),
 		create(strings.Repeat("n", 1025)), create("bad\x00name"), create("bad\nname"),
-		{"key", "get"}, {"key", "get", "a", "b"}, {"key", "suspend", "dev/probe"}, {"status", "-o", "xml"}, {"sign", "dev/probe", "--in", "/does/not/exist"},
-		{"verify", "dev/probe", "--in", "-"}, {"verify", "dev/probe", "--in", "-", "--signature", "!"}, {"key", "get", "dev/probe", "--field", "nope"},
-		{"pki", "issue", "--role", "king", "--name", "x"}, {"pki", "issue", "--role", "node", "--name", "n1"}, {"node", "token", "bad name"},
+		{"key", "show"}, {"key", "show", "a", "b"}, {"key", "suspend", "dev/probe"}, {"status", "-o", "xml"}, {"sign", "dev/probe", "--in",
+			"/does/not/exist"},
+		{"verify", "dev/probe", "--in", "-"}, {"verify", "dev/probe", "--in", "-", "--signature", "!"}, {"key", "show", "dev/probe", "--field",
+			"nope"},
+		{"client-cert", "issue", "--role", "king", "--name", "x"}, {"client-cert", "issue", "--role", "node", "--name", "n1"}, {"node",
+			"token", "bad name"},
 		{"key", "create", "bad/a", "--algorithm", c.signer(), "--request-id", "17"}, {"key", "list", "--page-size", "1001"},
 	} {
 		if slices.ContainsFunc(bad, func(s string) bool { return strings.Contains(s, "\x00") }) {
@@ -301,7 +304,7 @@ func badArguments(t *testing.T, c *devCluster) {
 	if list := who.ok(t, "key", "list", "--prefix", "bad").out; strings.Contains(list, "bad/") {
 		t.Errorf("something came of it:\n%s", list)
 	}
-	who.refuses(t, 3, "bad/absent", "key", "get", "bad/absent")
+	who.refuses(t, 3, "bad/absent", "key", "show", "bad/absent")
 	who.exits(t, 3, "sign", "bad/absent", "--in", "-")
 	who.exits(t, 3, "key", "suspend", "bad/absent", "--reason", "x")
 	who.exits(t, 10, create("dev/probe")...)

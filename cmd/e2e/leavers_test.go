@@ -29,7 +29,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	t.Parallel()
 	c := own(t, "ceremony")
 	c.admin.ok(t, "key", "create", "pay", "--algorithm", "ed25519")
-	c.admin.ok(t, "pki", "issue", "--role", "administrator", "--name", "former", "--out", c.secrets)
+	c.admin.ok(t, "client-cert", "issue", "--role", "administrator", "--name", "former", "--out", c.secrets)
 	former := c.admin.with("CONCLAVE_CERT", filepath.Join(c.secrets, "former.crt")).with("CONCLAVE_KEY", filepath.Join(c.secrets, "former.key"))
 	former.ok(t, "key", "list")
 	gone, stay := c.nodes[2], c.nodes[:2]
@@ -39,9 +39,9 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	c.start(t, gone)
 	c.back(t)
 	c.unseal(t, "alice", "bob")
-	before := c.admin.field(t, "key", "pki", "authority")
+	before := c.admin.field(t, "key", "client-cert", "authority")
 
-	c.admin.ok(t, "pki", "revoke", "--role", "administrator", "--name", "former", "--reason", "left")
+	c.admin.ok(t, "client-cert", "revoke", "--role", "administrator", "--name", "former", "--reason", "left")
 	book := manualtest.Open(t, "compromise.md#machine-stolen")
 	saved, _, _ := strings.Cut(strings.Join(book.Args("usage list", "n3", gone.id), " "), " >")
 	c.admin.ok(t, strings.Fields(saved)...)
@@ -53,7 +53,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 		c.admin.ok(t, swap(sign, "alice.identity", c.custodian(name))...)
 	}
 	eventually(t, 30*time.Second, "the cluster makes another authority", func() error {
-		if now := c.admin.field(t, "key", "pki", "authority"); now == before {
+		if now := c.admin.field(t, "key", "client-cert", "authority"); now == before {
 			return errors.New("it has the same")
 		}
 		return nil
@@ -87,7 +87,7 @@ func TestWhoLeavesTakesNothingAlong(t *testing.T) {
 	try("sealed")
 	lured := c.admin.at(stolen.api)
 	for _, name := range []string{"alice", "bob"} {
-		if o := lured.run(t, append([]string{"ceremony", "unseal", "--timeout", "15s"}, c.as(name)...)...); o.code == 0 {
+		if o := lured.run(t, append([]string{"unseal", "--timeout", "15s"}, c.as(name)...)...); o.code == 0 {
 			t.Errorf("%s gave the stolen node a share: %s", name, o.out)
 		}
 	}

@@ -80,7 +80,7 @@ func newLies(t *testing.T, c *devCluster) *lies {
 	show("another CA's, expired", stranger.issue(t, c.admin, "spiffe://"+l.cluster+"/user/demo", time.Now().Add(-time.Minute)), "it expired on")
 	show("another cluster's administrator", elsewhere(t), "is not recorded in this cluster")
 	gone := c.issued(t, "user", "gone")
-	c.admin.ok(t, "pki", "revoke", "--role", "user", "--name", "gone", "--reason", "left")
+	c.admin.ok(t, "client-cert", "revoke", "--role", "user", "--name", "gone", "--reason", "left")
 	show("a revoked user", gone, "was revoked")
 	return l
 }

@@ -39,7 +39,7 @@ func classesAndDates(t *testing.T, c *devCluster) {
 	who.refuses(t, 1, "existing keys conflict", "key", "set-class", "life/mac", "cards", "--dry-run")
 	who.refuses(t, 1, "hmac-sha256 is not allowed", "key", "set-class", "life/mac", "cards")
 	who.ok(t, "class", "update", "cards", "--min-destroy-wait", "30d")
-	if got := who.field(t, "min_destroy_wait", "class", "get", "cards"); got != "720h0m0s" {
+	if got := who.field(t, "min_destroy_wait", "class", "show", "cards"); got != "720h0m0s" {
 		t.Errorf("the class waits %s", got)
 	}
 	who.exits(t, 1, "class", "delete", "cards")

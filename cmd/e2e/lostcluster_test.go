@@ -47,12 +47,12 @@ func (c *ownCluster) appoint(t *testing.T) {
 	var made struct {
 		Key string `json:"key_sha256"`
 	}
-	c.admin.document(t, &made, book.Args("pki request", "--out dora", "--out "+file)...)
+	c.admin.document(t, &made, book.Args("client-cert request", "--out dora", "--out "+file)...)
 	book.Line() // export: where the cluster is
 	c.both(t, book.Args("ceremony appoint", "dora.csr", file+".csr", "SHA256", made.Key))
 	c.admin = c.admin.with("CONCLAVE_CERT", file+".crt").with("CONCLAVE_KEY", file+".key")
 	book.Line() // export: the same
-	c.admin.ok(t, book.Args("pki list")...)
+	c.admin.ok(t, book.Args("client-cert list")...)
 	if err := os.Remove(file + ".csr"); err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestAllIsLost(t *testing.T) {
 		}
 	}
 	g.signs(8)
-	if state := c.admin.field(t, "versions.0.state", "key", "get", "stolen"); state != "compromised" {
+	if state := c.admin.field(t, "versions.0.state", "key", "show", "stolen"); state != "compromised" {
 		t.Errorf("the stolen key is %s", state)
 	}
 	lost := []string{"decrypt", "texts", "--in", orphan, "--out", orphan + ".clear"}
@@ -218,7 +218,7 @@ func (c *ownCluster) asOnThePages(t *testing.T) {
 // comesBack: a new epoch has begun on one node. It is unsealed, nobody of before administers it, and keys are released one by one.
 func (c *ownCluster) comesBack(t *testing.T, book *manualtest.Page, former caller) {
 	t.Helper()
-	c.both(t, book.Args("ceremony unseal"))
+	c.both(t, book.Args("unseal"))
 	eventually(t, 30*time.Second, "a former administrator is refused", func() error { // the node first gets a certificate
 		if o := former.run(t, "key", "list"); o.code != 4 || !strings.Contains(o.errors, "was revoked") {
 			return fmt.Errorf("exit %d: %s", o.code, o.errors)

@@ -53,8 +53,8 @@ func TestTheMastersOwnLife(t *testing.T) {
 	works()
 	l.changesCustodians()
 	l.restart(t)
-	l.admin.refuses(t, 4, "replaced this identity", append([]string{"ceremony", "unseal"}, l.as("carol")...)...)
-	l.admin.ok(t, "ceremony", "unseal", "--identity", l.custodian("alice"), "--identity", l.custodian("bob-new"))
+	l.admin.refuses(t, 4, "replaced this identity", append([]string{"unseal"}, l.as("carol")...)...)
+	l.admin.ok(t, "unseal", "--identity", l.custodian("alice"), "--identity", l.custodian("bob-new"))
 	works()
 	l.equalDigests(t)
 }

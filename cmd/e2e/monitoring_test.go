@@ -124,7 +124,8 @@ func TestMonitoring(t *testing.T) {
 		}
 	}
 
-	who.bash(t, shell+`conclave pki issue --role user --name gone --out gone/; conclave pki revoke --role user --name gone --reason retired
+	who.bash(t, shell+`conclave client-cert issue --role user --name gone --out gone/
+		conclave client-cert revoke --role user --name gone --reason retired
 		answers 401 --cert gone/gone.crt --key gone/gone.key $node/metrics`)
 
 	c.stop(t, c.nodes[1])

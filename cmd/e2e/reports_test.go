@@ -13,7 +13,7 @@ func reports(t *testing.T, c *devCluster) {
 	who.bash(t, `conclave key create reported/receipts --algorithm rsa-2048 --label users=demo
 		echo hello | conclave sign reported/receipts -
 		until test "$(conclave report inventory --prefix reported/ --field items.0.used_by)" != "[]"; do test $SECONDS -lt 120; sleep 0.1; done
-		conclave pki issue --role auditor --name reporter --out .
+		conclave client-cert issue --role auditor --name reporter --out .
 		export CONCLAVE_CERT=reporter.crt CONCLAVE_KEY=reporter.key
 		`+manualtest.Open(t, "reports.md").Script()+`
 		grep '^reported/receipts,.*,rsa-2048,112,.*,administrator/.*,soft token; ' keys.csv

@@ -186,7 +186,7 @@ func (c *ownCluster) joinsAnew(t *testing.T, n *member, b *manualtest.Page) {
 	c.start(t, n)
 	c.joined(t, n)
 	shown := fingerprints.FindString(c.admin.ok(t, b.Args("health", "n3.yaml", n.config())...).out)
-	admit, unseal := b.Args("ceremony roster --admit", "n3", n.id), b.Args("ceremony unseal")
+	admit, unseal := b.Args("ceremony roster --admit", "n3", n.id), b.Args("unseal")
 	for _, command := range [][]string{append(admit, "--key", shown), unseal} {
 		for _, name := range []string{"alice", "bob"} {
 			c.admin.ok(t, swap(command, "alice.identity", c.custodian(name))...)

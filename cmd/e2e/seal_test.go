@@ -57,7 +57,7 @@ func sealedEverywhere(t *testing.T, c *ownCluster, m string) {
 		who := c.admin.at(n.api)
 		who.refuses(t, 7, "unseal", "sign", "kept", "--in", m)
 		who.exits(t, 7, "key", "create", "sealed/never", "--algorithm", c.signer())
-		who.ok(t, "key", "get", "kept")
+		who.ok(t, "key", "show", "kept")
 		who.ok(t, "key", "public", "kept")
 	}
 	for _, n := range c.status(t).Nodes {
@@ -89,7 +89,7 @@ func wrongShares(t *testing.T, c *ownCluster) {
 	t.Helper()
 	stranger := filepath.Join(c.secrets, "mallory.custodian")
 	c.admin.ok(t, "custodian", "new", "--name", "mallory", "--out", stranger)
-	o := c.admin.run(t, "ceremony", "unseal", "--identity", stranger)
+	o := c.admin.run(t, "unseal", "--identity", stranger)
 	if o.code == 0 || !strings.Contains(o.errors, "mallory") {
 		t.Errorf("a stranger's identity: %s: %s%s", o, o.out, o.errors)
 	}
@@ -97,7 +97,7 @@ func wrongShares(t *testing.T, c *ownCluster) {
 	if err := os.WriteFile(c.custodian("alice"), withShareOf(t, c.custodian("alice"), c.custodian("bob")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o = c.admin.at(c.nodes[2].api).run(t, "ceremony", "unseal", "--identity", c.custodian("alice"))
+	o = c.admin.at(c.nodes[2].api).run(t, "unseal", "--identity", c.custodian("alice"))
 	if o.code == 0 || !strings.Contains(o.errors, "alice") {
 		t.Errorf("an identity with another's share: %s: %s%s", o, o.out, o.errors)
 	}

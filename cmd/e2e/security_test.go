@@ -54,7 +54,7 @@ func TestSecurity(t *testing.T) {
 		people["leaver-"+n.id], people["thief-"+n.id] = s.cluster.issued(t, "user", "leaver-"+n.id), s.cluster.issued(t, "user", "thief-"+n.id)
 	}
 	admin.ok(t, append([]string{"group", "add", "officers", "administrator/" + s.adminName()}, slices.Sorted(maps.Keys(people))...)...)
-	admin.ok(t, "approval", "require", "destroy", "2", "officers")
+	admin.ok(t, "request", "require", "destroy", "2", "officers")
 	admin.ok(t, "provider", "add", "sso", "--issuer", provider.URL, "--audience", oidctest.ClientID,
 		"--ca", file(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: provider.Certificate().Raw})))
 	admin.ok(t, "key", "create", "used", "--algorithm", "ed25519")
@@ -210,7 +210,8 @@ func (s *siege) requests(olga, omar, otto officer) {
 }
 
 func (s *siege) leavers(olga, leaver, thief officer) {
-	for o, end := range map[officer][]string{leaver: {"group", "remove", "officers", leaver.name}, thief: {"pki", "revoke", "--role", "user", "--name", thief.name, "--reason", "stolen"}} {
+	for o, end := range map[officer][]string{leaver: {"group", "remove", "officers", leaver.name},
+		thief: {"client-cert", "revoke", "--role", "user", "--name", thief.name, "--reason", "stolen"}} {
 		destroy, r := s.doomed()
 		s.approve(r, olga, o)
 		s.cluster.admin.ok(s, end...)
@@ -262,7 +263,8 @@ func (s *siege) tokens(provider *oidctest.Provider) {
 	token, id := made(name)
 	ends("a token after its revocation", name, token, kind.Unauthenticated, "token", "revoke", id, "--reason", "leaked")
 	token, _ = made(name + "b")
-	ends("a token after its holder's dismissal", name+"b", token, kind.Unauthenticated, "pki", "revoke", "--role", "user", "--name", name+"b", "--reason", "left")
+	ends("a token after its holder's dismissal", name+"b", token, kind.Unauthenticated, "client-cert", "revoke", "--role", "user", "--name",
+		name+"b", "--reason", "left")
 	token, _ = made(name + "c")
 	ends("a token after a deny", name+"c", token, kind.Denied, "deny", name+"c", "sign", "*")
 	session, err := s.login(provider.Token(map[string]any{"sub": name}))

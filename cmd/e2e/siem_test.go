@@ -225,9 +225,9 @@ func TestAlerts(t *testing.T) {
 	shows(admin, "[]")
 	eventually(t, time.Minute, "the notice", func() error { return admin.run(t, "alerts").has("notice: backup-never") })
 	shows(admin, "[]")
-	admin.bash(t, `conclave pki issue --role user --name olga --out olga/
+	admin.bash(t, `conclave client-cert issue --role user --name olga --out olga/
 		conclave group add officers olga
-		conclave approval require deactivate 1 officers
+		conclave request require deactivate 1 officers
 		conclave key create secret-name --algorithm ed25519 --deactivate-at `+time.Now().Add(48*time.Hour).Format(time.RFC3339)+`
 		curl -sk --noproxy '*' 'https://`+c.nodes[1].api+`/api/v1/keys/k[1-50]' >/dev/null`)
 	olga := admin.with("CONCLAVE_CERT", filepath.Join(admin.dir, "olga/olga.crt")).with("CONCLAVE_KEY", filepath.Join(admin.dir, "olga/olga.key"))

@@ -51,7 +51,7 @@ func TestOneByteIsFoundAndHealed(t *testing.T) {
 	t.Parallel()
 	c := own(t, "persistent")
 	for range 5 {
-		c.admin.ok(t, "pki", "issue", "--role", "user", "--name", "somebody", "--out", t.TempDir())
+		c.admin.ok(t, "client-cert", "issue", "--role", "user", "--name", "somebody", "--out", t.TempDir())
 	}
 	c.healthy(t)
 	n := c.nodes[1]

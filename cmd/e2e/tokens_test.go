@@ -33,7 +33,7 @@ func demandedIndex(t *testing.T, c *devCluster) {
 			t.Errorf("%s signs with version %d at index %d; version 2 is of index %s", n.id, s.Version, s.Index, index)
 		}
 		c.admin.at(n.api).refuses(t, 2, "the request demands index 18446744073709551615, but this cluster's log ends at",
-			"key", "get", "token/cli", "--min-index", "18446744073709551615")
+			"key", "show", "token/cli", "--min-index", "18446744073709551615")
 	}
 }
 

@@ -85,7 +85,7 @@ func TestWalletRules(t *testing.T) {
 	t.Parallel()
 	p, b := newTroupe(t, dev(t)), manualtest.Open(t, "wallet-rules.md")
 	for _, name := range []string{"tara", "payouts"} {
-		p.who("").ok(t, "pki", "issue", "--role", "user", "--name", name)
+		p.who("").ok(t, "client-cert", "issue", "--role", "user", "--name", name)
 	}
 	p.who("").ok(t, "group", "add", "treasury", "tara")
 	p.write("customers.txt", b.Take("text"))

@@ -123,7 +123,7 @@ func TestAWindowsUser(t *testing.T) {
 		t.Fatal(o)
 	}
 	pc.refuses(t, 2, "try: $env:CONCLAVE_ADDR='host:port'", "status")
-	c.admin.ok(t, "pki", "issue", "--role", "administrator", "--name", "walter", "--out", pc.dir)
+	c.admin.ok(t, "client-cert", "issue", "--role", "administrator", "--name", "walter", "--out", pc.dir)
 	pc.ok(t, "context", "add", "prod", "--addr", strings.Join(c.addresses(), ","), "--cacert", "ca.crt", "--cert", `.\walter.crt`,
 		"--key", "walter.key")
 	w.has(t, "AppData/Roaming/conclave/contexts.yaml")
@@ -142,7 +142,7 @@ func TestAWindowsUser(t *testing.T) {
 	t.Run("credentials", func(t *testing.T) { windowsCredentials(t, pc) })
 	t.Run("the console", func(t *testing.T) { windowsConsole(t, pc) })
 
-	pc.ok(t, "approval", "require", "destroy", "1")
+	pc.ok(t, "request", "require", "destroy", "1")
 	pc.ok(t, "key", "create", "old", "--algorithm", "aes-256-gcm")
 	pc.ok(t, "key", "deactivate", "old", "--reason", "it is old")
 	var refused struct{ Request string }
@@ -277,7 +277,7 @@ func windowsFiles(t *testing.T, pc, linux caller) {
 }
 
 func windowsCredentials(t *testing.T, pc caller) {
-	o := pc.ok(t, "pki", "issue", "--role", "user", "--name", "app", "--out", `app\`)
+	o := pc.ok(t, "client-cert", "issue", "--role", "user", "--name", "app", "--out", `app\`)
 	if !regexp.MustCompile(`\$env:CONCLAVE_KEY='[A-Z]:\\.*\\app\\app.key'`).MatchString(o.errors) {
 		t.Errorf("the advice is not for PowerShell:\n%s", o.errors)
 	}
@@ -286,7 +286,7 @@ func windowsCredentials(t *testing.T, pc caller) {
 
 	key := filepath.Join(pc.dir, "walter.key")
 	before := read(t, key)
-	pc.ok(t, "pki", "renew")
+	pc.ok(t, "client-cert", "renew")
 	if bytes.Equal(before, read(t, key)) {
 		t.Error("the key was not replaced")
 	}

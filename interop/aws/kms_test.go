@@ -80,7 +80,7 @@ func TestTheAWSCLIAndBoto3(t *testing.T) {
 	}
 	e.play(t, page.Script())
 	says(t, mac(), stored)
-	if k := e.Run(t, "conclave key get shop/mac; conclave key get shop/index"); strings.Contains(k, "next_rotation") {
+	if k := e.Run(t, "conclave key show shop/mac; conclave key show shop/index"); strings.Contains(k, "next_rotation") {
 		t.Errorf("a key of the class stable will be rotated:\n%s", k)
 	}
 }

@@ -187,7 +187,7 @@ func withoutScript(t *testing.T, c *rig.Cluster) {
 }
 
 func approvals(t *testing.T, c *rig.Cluster) {
-	c.Run(t, "conclave approval require destroy 1; conclave key deactivate web/cookies --reason old --yes")
+	c.Run(t, "conclave request require destroy 1; conclave key deactivate web/cookies --reason old --yes")
 	b, alice := administrator(t, c, c.Nodes[0]), locally(t, c, "conclave console --identity "+secret(c, "alice.custodian"))
 	b.Open(address(c.Nodes[0]) + "change?name=web/cookies&do=destroy")
 	b.Await("It needs approval by 1 of @custodians")
@@ -212,7 +212,7 @@ func approvals(t *testing.T, c *rig.Cluster) {
 	b.Await("nothing is done until you execute it")
 	b.Click("Execute")
 	b.Await("executed")
-	if shown := c.Run(t, "conclave key get web/cookies -o json"); !strings.Contains(shown, "destroy-scheduled") {
+	if shown := c.Run(t, "conclave key show web/cookies -o json"); !strings.Contains(shown, "destroy-scheduled") {
 		t.Errorf("the key: %s", shown)
 	}
 }
@@ -363,7 +363,7 @@ func officer(t *testing.T, c *rig.Cluster) {
 }
 
 func unseal(c *rig.Cluster, custodian string) string {
-	return "conclave ceremony unseal --identity " + secret(c, custodian+".custodian")
+	return "conclave unseal --identity " + secret(c, custodian+".custodian")
 }
 
 func ceremonies(t *testing.T, c *rig.Cluster) {

@@ -57,7 +57,7 @@ func newOffice(t *testing.T) *office {
 		fmt.Sprintf("host_certificates: [{host: localhost, cert: %s/vault.crt, key: %[1]s/vault.key}]\n", o.c.Dir)
 	o.c.Configure(t, func(rig.Node) string { return settings }, o.c.Nodes[:2]...)
 	o.c.Run(t, "conclave provider add sso --issuer "+p.URL+` --ca provider.crt --audience conclave --scope email --identity-claim email
-		conclave pki issue --role user --name olga`)
+		conclave client-cert issue --role user --name olga`)
 	return o
 }
 
@@ -176,7 +176,7 @@ func TestPasskeys(t *testing.T) {
 	c.Refuses(t, "conclave key destroy old/ledger")
 	c.Run(t, "conclave request approve "+id+" --yes --cert olga.crt --key olga.key; conclave key destroy old/ledger")
 	for _, n := range c.Nodes {
-		c.Run(t, "conclave key get old/ledger --addr "+n.API+" | grep destroy-scheduled")
+		c.Run(t, "conclave key show old/ledger --addr "+n.API+" | grep destroy-scheduled")
 	}
 	o.verifyFromTheLog(id)
 
@@ -201,8 +201,8 @@ func classesAndWalletsOptIn(t *testing.T, c *rig.Cluster) {
 	const rules = `{period: 24h, approvers: {group: finance, count: 2, passkeys: 1}, chains: [{chain_id: 1,
 		fees: {per_transaction: "1", per_period: "1"}, limits: [{asset: ETH, to: any, per_period: "1"}]}]}`
 	c.Run(t, `conclave class create root --from standard --approval use:2:finance:passkeys=1
-		conclave class get root -o yaml >root.yaml; conclave class update root --file root.yaml
-		conclave approval list -o json | jq -e '.items[] | select(.class == "root") | .passkeys == 1'
+		conclave class show root -o yaml >root.yaml; conclave class update root --file root.yaml
+		conclave request rules -o json | jq -e '.items[] | select(.class == "root") | .passkeys == 1'
 		echo '`+strings.Join(strings.Fields(rules), " ")+`' >rules.yaml; conclave wallet create hot --chain ethereum --rules rules.yaml
 		conclave wallet rules hot | grep 'passkeys: 1'`)
 }

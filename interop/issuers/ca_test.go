@@ -139,7 +139,7 @@ func TestThePageOnAuthorities(t *testing.T) {
 
 func TestARootThatNeedsApproval(t *testing.T) {
 	c := rig.Start(t)
-	c.Run(t, `conclave pki issue --role user --name olga --out olga
+	c.Run(t, `conclave client-cert issue --role user --name olga --out olga
 		conclave group add officers olga
 		conclave class create roots --from standard --approval use:1:officers`)
 	create := "conclave ca create pki/root --class roots --subject 'CN=Example Root' --permit dns:example.com"

@@ -43,7 +43,7 @@ func TestThePageOnJWTs(t *testing.T) {
 		return strings.TrimSpace(c.Run(t, "conclave ca token id/services --template api"+asShop))
 	}
 
-	c.Run(t, "conclave pki issue --role user --name shop")
+	c.Run(t, "conclave client-cert issue --role user --name shop")
 	page.Next("ca create")
 	printed := page.Next("ca token")
 	first, running := c.Run(t, "cat api.jwt"), fresh(api)
@@ -92,8 +92,8 @@ func TestThePageOnJWTs(t *testing.T) {
 	c.Failover(t, func() { token := next(); judge(fresh(api), token, "") })
 
 	// One approval gives one token, and only the one that was asked for.
-	c.Run(t, `conclave pki issue --role user --name olga
-		conclave pki renew --revoke-others --cert olga.crt --key olga.key
+	c.Run(t, `conclave client-cert issue --role user --name olga
+		conclave client-cert renew --revoke-others --cert olga.crt --key olga.key
 		conclave group add officers olga
 		conclave class create guarded --from standard --approval use:1:officers
 		conclave ca create id/guarded --issues jwt --class guarded --publish `+address+`

@@ -33,21 +33,21 @@ func TestAppliances(t *testing.T) {
 		t.Errorf("more than the key was taken from the request:\n%s", text)
 	}
 
-	const renew = "conclave pki renew --cacert db/ca.crt --cert db/db.crt --key db/db.key -o json"
+	const renew = "conclave client-cert renew --cacert db/ca.crt --cert db/db.crt --key db/db.key -o json"
 	c.Run(t, renew)
 	works("db", "db")
 	says(t, c.Run(t, renew+" --if-within 30d"), `"renewed":false`)
 
-	c.Run(t, "conclave pki rotate-authority --reason test")
+	c.Run(t, "conclave client-cert rotate-authority --reason test")
 	rig.Eventually(t, "the node's next certificate", func() error {
-		_, err := c.Try("conclave pki authority --out next.crt; conclave status --cacert next.crt")
+		_, err := c.Try("conclave client-cert authority --out next.crt; conclave status --cacert next.crt")
 		return err
 	})
 	works("nas", "nas") // with its old files
 	says(t, c.Run(t, renew+" --if-within 30d; cmp db/ca.crt next.crt"), `"renewed":true`)
 	works("db", "db")
 
-	c.Run(t, "conclave pki revoke --role user --name nas --yes")
+	c.Run(t, "conclave client-cert revoke --role user --name nas --yes")
 	says(t, c.Refuses(t, appliance(c, "nas", "nas", "127.0.0.1")), "AUTHENTICATION_NOT_SUCCESSFUL")
 	says(t, c.Run(t, `grep 'request refused' "$(dirname `+c.CACert+`)/../n1/server.log" | tr -d '"' | tr : =`), "port=kmip")
 }

@@ -270,7 +270,7 @@ func TestTheChartRuns(t *testing.T) {
 	r.syncAll()
 	s.Run(t, genesis)
 	page.Next("/conclave health")
-	s.Run(t, "conclave ceremony unseal "+custodians)
+	s.Run(t, "conclave unseal "+custodians)
 	r.alive(true, r.pods...)
 	s.Run(t, "conclave key create k --algorithm aes-256-gcm; echo hello | conclave encrypt k --out sealed")
 
@@ -307,7 +307,7 @@ func TestTheChartRuns(t *testing.T) {
 	s.Run(t, "kubectl delete pod conclave-0")
 	r.syncAll()
 	r.alive(false, r.pods...)
-	s.Run(t, "conclave ceremony unseal "+custodians)
+	s.Run(t, "conclave unseal "+custodians)
 	r.alive(true, r.pods...)
 	decrypts()
 
@@ -321,7 +321,7 @@ mkdir -m 700 join; conclave node token conclave-2 --out join/conclave-2; kubectl
 	r.alive(false, r.pods[2])
 	s.Run(t, `key=$(kubectl exec conclave-2 -- /conclave health --config /etc/conclave/node.yaml --field fingerprint)
 conclave ceremony roster --admit conclave-2 --key "$key" `+custodians+`
-conclave ceremony unseal `+custodians)
+conclave unseal `+custodians)
 	r.alive(true, r.pods...)
 }
 

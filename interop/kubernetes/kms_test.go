@@ -97,7 +97,7 @@ func TestThePage(t *testing.T) {
 
 	t.Log("another machine, with its own certificate and another node, has the same key id")
 	other := newMachine(t, c, "--addr "+c.Nodes[2].API)
-	c.Run(t, other.credentials+" conclave pki renew")
+	c.Run(t, other.credentials+" conclave client-cert renew")
 	other.start(t)
 	must(t, startAPIServer(t, other.file).reads(first, false))
 	must(t, warm.reads(startAPIServer(t, other.file).write(t), false))
@@ -138,7 +138,7 @@ type machine struct {
 func newMachine(t *testing.T, c *rig.Cluster, flags string) *machine {
 	t.Helper()
 	dir := strings.TrimSpace(c.Run(t, "mktemp -d -p $HOME"))
-	c.Run(t, "conclave pki issue --role user --name apiserver --out "+dir)
+	c.Run(t, "conclave client-cert issue --role user --name apiserver --out "+dir)
 	m := &machine{
 		c: c, file: dir + "/encryption.yaml", flags: fmt.Sprintf("--key kubernetes/prod --socket %[1]s/kms.sock --state %[1]s/kms.json %s", dir, flags),
 		credentials: fmt.Sprintf("env CONCLAVE_CACERT=%[1]s/ca.crt CONCLAVE_CERT=%[1]s/apiserver.crt CONCLAVE_KEY=%[1]s/apiserver.key", dir),

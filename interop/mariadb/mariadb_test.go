@@ -216,7 +216,7 @@ func restore(t *testing.T, c *rig.Cluster, backup string) {
 	c.Run(t, command+"--answer alice.answer --answer bob.answer")
 	c.Background(t, "exec conclave server --config new.yaml")
 	rig.Eventually(t, "the restored node", func() error {
-		_, err := c.Try("conclave ceremony unseal --identity $SECRETS/alice.custodian --identity $SECRETS/bob.custodian")
+		_, err := c.Try("conclave unseal --identity $SECRETS/alice.custodian --identity $SECRETS/bob.custodian")
 		return err
 	})
 }

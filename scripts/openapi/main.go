@@ -94,8 +94,9 @@ func finish(text []byte) ([]byte, error) {
 	}
 	components := doc["components"].(object)
 	components["securitySchemes"] = object{
-		"certificate": object{"type": "mutualTLS", "description": "a client certificate that the cluster issued (conclave pki issue) or trusts"},
-		"token":       object{"type": "http", "scheme": "bearer", "description": "an API token (conclave token create)"},
+		"certificate": object{"type": "mutualTLS",
+			"description": "a client certificate that the cluster issued (conclave client-cert issue) or trusts"},
+		"token": object{"type": "http", "scheme": "bearer", "description": "an API token (conclave token create)"},
 	}
 	doc["security"] = []any{object{"certificate": []any{}}, object{"token": []any{}}}
 	components["schemas"].(object)["Error"] = object{

@@ -28,7 +28,7 @@ func RotationStep(r *vaultpb.Rotation) string {
 	case fsm.StepUnseal:
 		if len(r.GetNodesWaiting()) > 0 {
 			return fmt.Sprintf("the new master key has not reached %s; custodians can deliver it with: "+
-				"conclave ceremony unseal --identity FILE", strings.Join(r.GetNodesWaiting(), ", "))
+				"conclave unseal --identity FILE", strings.Join(r.GetNodesWaiting(), ", "))
 		}
 		fallthrough
 	case fsm.StepRewrap:
@@ -97,7 +97,7 @@ func DatacenterRisks(s *vaultpb.StatusReply) []string {
 	}
 	if place := s.GetUnsealedDatacenter(); place != "" {
 		risks = append(risks, fmt.Sprintf("if datacenter %s is lost no key can be used, because all unsealed nodes are there; custodians "+
-			"can unseal the others: conclave ceremony unseal --identity FILE", quote.Line(place)))
+			"can unseal the others: conclave unseal --identity FILE", quote.Line(place)))
 	}
 	return risks
 }

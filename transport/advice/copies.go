@@ -53,7 +53,7 @@ func Copies(k *vaultpb.Key, version uint32, action vaultpb.KeyAction) (warnings 
 		return nil
 	}
 	if more := len(places) - placesNamed; more > 0 {
-		places = slices.Concat(places[:placesNamed], []string{fmt.Sprintf("conclave key get shows %d more", more)})
+		places = slices.Concat(places[:placesNamed], []string{fmt.Sprintf("conclave key show shows %d more", more)})
 	}
 	warnings = []string{fmt.Sprintf("warning: %s does not reach the exported copies of %s, which work until they are disabled "+
 		"or deleted where they are: %s", change, k.GetName(), strings.Join(places, "; "))}

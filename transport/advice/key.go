@@ -69,7 +69,7 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	if k.GetIssues() == string(fsm.IssuesX509) {
 		kept = "verifiers accept an attacker's certificates until the parent CA revokes this CA's certificate, " +
 			"which this command does not do; conclave incident " + k.GetName() + " " +
-			"shows how.\nThis cluster immediately refuses all clients that chain to this CA and are admitted by a pki trust rule"
+			"shows how.\nThis cluster immediately refuses all clients that chain to this CA and are admitted by a client-cert trust rule"
 	}
 	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
 		kept += ".\nCopies of it under other names are disabled too, and so are logins that depend on it"

@@ -34,7 +34,7 @@ var wordings = append([]wording{
 			"conclave ceremony host NAME… --threshold K, or: conclave ceremony generate")},
 	{condition: "node-sealed", cluster: func(s *vaultpb.StatusReply) []string {
 		return []string{"sealed: " + strings.Join(sealedNodes(s), ", ") +
-			"; no key can be used there until custodians run: conclave ceremony unseal"}
+			"; no key can be used there until custodians run: conclave unseal"}
 	}},
 	{condition: "node-no-lease", cluster: always("no node uses keys now")},
 	{condition: "node-drained", cluster: func(s *vaultpb.StatusReply) []string {
@@ -115,7 +115,7 @@ func lastAdministrator(s *vaultpb.StatusReply) []string {
 	if s.GetAdministratorsUntil() == nil {
 		return []string{"no administrator's certificate is valid; custodians appoint an administrator with: conclave ceremony appoint"}
 	}
-	return []string{fmt.Sprintf("the last administrator's certificate expires on %s; its holder can renew it with: conclave pki renew",
+	return []string{fmt.Sprintf("the last administrator's certificate expires on %s; its holder can renew it with: conclave client-cert renew",
 		date(s.GetAdministratorsUntil().AsTime()))}
 }
 
@@ -162,7 +162,7 @@ func restartTrouble(n *vaultpb.NodeStatus) string {
 	if n.GetSealed() {
 		return fmt.Sprintf("node %s has not unsealed itself: %s", n.GetId(), why)
 	}
-	return fmt.Sprintf("node %s would need custodians after a restart: %s; to fix this, unseal now: conclave ceremony unseal",
+	return fmt.Sprintf("node %s would need custodians after a restart: %s; to fix this, unseal now: conclave unseal",
 		n.GetId(), why)
 }
 

@@ -107,11 +107,11 @@ func TestARefusalThatEveryNodeWouldRepeatIsNotRetried(t *testing.T) {
 
 func TestASealedClusterAnswersAtOnce(t *testing.T) {
 	home := found(t)
-	sealed := says(nil, kind.New(kind.Sealed, "the node is sealed", map[string]string{kind.MetaTry: "conclave ceremony unseal"}))
+	sealed := says(nil, kind.New(kind.Sealed, "the node is sealed", map[string]string{kind.MetaTry: "conclave unseal"}))
 	n1, n2 := serve(t, home, sealed), serve(t, home, sealed)
 	c := connect(home, nil, n1.Addr, n2.Addr)
 	_, err := c.Sign(t.Context(), &vaultpb.SignRequest{Name: "k"})
-	if kind.Of(err) != kind.Sealed || kind.Metadata(err)[kind.MetaTry] != "conclave ceremony unseal" {
+	if kind.Of(err) != kind.Sealed || kind.Metadata(err)[kind.MetaTry] != "conclave unseal" {
 		t.Errorf("%s, %v: %v", kind.Of(err), kind.Metadata(err), err)
 	}
 	if want := "every node is sealed"; err.Error() != want {

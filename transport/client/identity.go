@@ -44,7 +44,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 
 // formerAuthority: the founder had the first one's key in a file, and one is replaced when a node was stolen.
 const formerAuthority = "the CA certificate is from a former CA of this cluster, and anyone who kept its key can impersonate a node. " +
-	"Get the current one: conclave pki authority --out ca.crt"
+	"Get the current one: conclave client-cert authority --out ca.crt"
 
 // verifyChain is X.509's: a server certificate that has not ended. Between it and the roots may stand the words of former authorities for later ones. One that begins later than now
 // says that a clock is or was wrong, this machine's or the nodes'; nobody is kept out by it, because a node's certificate is good from when it was signed.
@@ -74,7 +74,7 @@ func verifyNode(chain []*x509.Certificate, verify func([]*x509.Certificate) erro
 		if bytes.Equal(chain[0].RawIssuer, chain[0].RawSubject) && err == nil && id.role == "node" && (cluster == "" || id.cluster == cluster) {
 			return fmt.Errorf("%w: node %s has no certificate from the cluster's CA, so it is the witness, or not admitted yet; call another "+
 				"node, or have custodians admit it with: conclave ceremony roster --admit %s --identity FILE. If it was just restored or "+
-				"recovered, it only needs: conclave ceremony unseal", errNotANode, id.name, id.name)
+				"recovered, it only needs: conclave unseal", errNotANode, id.name, id.name)
 		}
 		return fmt.Errorf("%w: %w", errNotANode, refused)
 	}

@@ -117,7 +117,7 @@ func (v *visit) lookAhead(view *clusterView) (err error) {
 		return err
 	}
 	if until := view.GetAdministratorsUntil(); until != nil && time.Until(until.AsTime()) >= advice.WarnBefore { // else it is a finding
-		view.Dates = append(view.Dates, deadline{until, "The last administrator's certificate ends.", "conclave pki renew"})
+		view.Dates = append(view.Dates, deadline{until, "The last administrator's certificate ends.", "conclave client-cert renew"})
 	}
 	if may, err := v.may(string(fsm.ReadCeremonies), ""); !may {
 		return err

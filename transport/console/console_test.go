@@ -577,7 +577,8 @@ func TestNodesAtAGlance(t *testing.T) {
 			}
 		}
 	}
-	v.get("").says("2 of 4 nodes use keys", "Datacenter east b sealed lags by 1,200 entries", "d unreachable Address", "Datacenter west a serving leader", "c serving disk is filling up", "conclave ceremony unseal")
+	v.get("").says("2 of 4 nodes use keys", "Datacenter east b sealed lags by 1,200 entries", "d unreachable Address",
+		"Datacenter west a serving leader", "c serving disk is filling up", "conclave unseal")
 }
 
 func TestASealedClusterIsSaidBeforeTheClick(t *testing.T) {

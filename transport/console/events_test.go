@@ -19,7 +19,8 @@ func TestAnEventIsShownAndAcknowledged(t *testing.T) {
 	intruder := loggedIn(t, c, eve).get("key?name=bait").says("!decoy")
 	c.AwaitMisuse(fsm.DecoyTouched, "eve")
 	intruder.get("./").says("Needs attention", "!decoy")
-	event := overseer.get("./").says("A decoy key was touched: eve tried", "conclave pki revoke --role user --name eve").form().Get("event")
+	event := overseer.get("./").says("A decoy key was touched: eve tried",
+		"conclave client-cert revoke --role user --name eve").form().Get("event")
 	intruder.post("acknowledge", "event", event).says("Not for you")
 	overseer.post("acknowledge", "event", event).says("Needs attention", "!decoy")
 }

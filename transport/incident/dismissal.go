@@ -153,7 +153,8 @@ func (d dismissal) noteAuthorities(ctx context.Context) error {
 	trusted, err := d.cluster.ListTrusted(ctx, &vaultpb.ListTrustedRequest{})
 	for _, a := range trusted.GetItems() {
 		if d.reached[a.GetSetWith()] {
-			d.note("authority", fmt.Sprintf("the rule of authority %s, and the CAs it trusts (conclave pki trusted)", a.GetName()), a.GetName())
+			d.note("authority", fmt.Sprintf("the rule of authority %s, and the CAs it trusts (conclave client-cert trusted)", a.GetName()),
+				a.GetName())
 		}
 	}
 	return err
@@ -176,7 +177,7 @@ func (d dismissal) noteGrants(ctx context.Context) error {
 		return cmp.Or(cmp.Compare(a.GetPath(), b.GetPath()), cmp.Compare(a.GetWho(), b.GetWho()))
 	})
 	for _, g := range made {
-		d.note("grant", fmt.Sprintf("a grant for %s on %s (conclave grants remove %s)", g.GetWho(), g.GetPath(), g.GetId()), g.GetId())
+		d.note("grant", fmt.Sprintf("a grant for %s on %s (conclave grant remove %s)", g.GetWho(), g.GetPath(), g.GetId()), g.GetId())
 	}
 	return nil
 }

@@ -152,7 +152,8 @@ func (in *inquiry) noteHolders(ctx context.Context, keys map[string]bool) {
 	for _, c := range all {
 		if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
 			noted[holder] = true
-			in.yours("shut out", "conclave pki revoke "+holder+" --reason TEXT   # the attacker may have renewed its certificate, or made tokens")
+			in.yours("shut out", "conclave client-cert revoke "+holder+" --reason TEXT   # the attacker may have renewed its certificate, or "+
+				"made tokens")
 		}
 	}
 }
@@ -187,7 +188,7 @@ func (in *inquiry) noteSessions(ctx context.Context, keys map[string]bool) {
 
 func (in *inquiry) noteRule(name string) {
 	if in.key.GetPublicOnly() { // anybody can report a public key, so that shuts nobody out
-		in.yours("shut out", "conclave pki distrust "+name+
+		in.yours("shut out", "conclave client-cert distrust "+name+
 			"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
 	} else {
 		in.yours("admit", "give the clients of the rule "+name+" other certificates: once the theft is recorded, it refuses all below this key")

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // Names of metadata that clients understand. Values are short and never secret.
@@ -38,13 +40,14 @@ func (e *statusError) Is(target error) bool {
 }
 
 // New makes an error of kind k, with a message for people (what and why) and metadata, which may be nil. Error() is message alone.
-// To gRPC it is a status: the code from the table, and an ErrorInfo with k and metadata.
+// To gRPC it is a status: the code from the table, and an ErrorInfo with k and metadata. Commands that the message names get
+// their current spelling here, because the refusals of package fsm cannot change.
 func New(k Kind, message string, metadata map[string]string) error {
 	info := &errdetails.ErrorInfo{Reason: string(k), Domain: Domain, Metadata: make(map[string]string, len(metadata))}
 	for name, value := range metadata {
 		info.Metadata[name] = validText(value) // protobuf refuses other text, and an error must never be lost to that
 	}
-	st := status.New(k.Code(), validText(message))
+	st := status.New(k.Code(), spelling.Current(validText(message)))
 	if detailed, err := st.WithDetails(info); err == nil {
 		return &statusError{detailed}
 	}

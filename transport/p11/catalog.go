@@ -162,7 +162,8 @@ func (c *catalog) keys(ctx context.Context) (keys []*vaultpb.Key, troubles []err
 		case !slices.Contains(algorithms, k.GetAlgorithm()):
 			troubles = append(troubles, kind.New(kind.Unsupported, fmt.Sprintf("%s is a key for %s; the token has keys for %s", name, k.GetAlgorithm(), strings.Join(algorithms, ", ")), nil))
 		case len(offered(k)) == 0:
-			troubles = append(troubles, kind.New(kind.KeyState, name+" has no active version with a private half", map[string]string{kind.MetaTry: "conclave key get " + name}))
+			troubles = append(troubles, kind.New(kind.KeyState, name+" has no active version with a private half",
+				map[string]string{kind.MetaTry: "conclave key show " + name}))
 		default:
 			if err := add(k); err != nil {
 				return nil, nil, err

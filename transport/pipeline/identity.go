@@ -72,7 +72,7 @@ func newVisitor(state tls.ConnectionState, remote net.Addr, now clock) *visitor 
 	v.proved = pki.Fingerprint(c)
 	id, err := pki.ParseID(c)
 	if err != nil && !slices.ContainsFunc(c.URIs, func(u *url.URL) bool { return u.Scheme == "spiffe" }) {
-		err = fmt.Errorf("this cluster did not issue the certificate %.80q; get one with conclave kmip client or conclave pki issue",
+		err = fmt.Errorf("this cluster did not issue the certificate %.80q; get one with conclave kmip client or conclave client-cert issue",
 			c.Subject.CommonName)
 	}
 	if err == nil && v.serial == "" { // a zero: only a node itself has a name and no certificate

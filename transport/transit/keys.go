@@ -135,7 +135,7 @@ func (r catalog) describe(ctx context.Context, k *vaultpb.Key, err error) (any, 
 		}
 	}
 	if fsm.StateNamed(k.GetState()) != fsm.StateActive || k.GetLockdown() != "" || k.GetHeld() {
-		r.warn("key %s cannot be used in its current state: see conclave key get", k.GetName())
+		r.warn("key %s cannot be used in its current state: see conclave key show", k.GetName())
 	}
 	imported := len(k.GetVersions()) > 0 && k.GetVersions()[0].GetOrigin() == "imported"
 	answer := object{

@@ -185,7 +185,7 @@ func (t trust) danger() string {
 			t.Name)
 	}
 	return fmt.Sprintf("anyone who has the key can authenticate to this cluster through the rule %s, which does not check revocations "+
-		"(conclave pki distrust %[1]s)", t.Name)
+		"(conclave client-cert distrust %[1]s)", t.Name)
 }
 
 // maxNamed authorities stand in the warning of one rule; the others are counted.

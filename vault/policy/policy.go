@@ -278,7 +278,8 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 	rec, known := s.Certificate(p.Credential)
 	switch {
 	case !known || (rec.Token != nil) != p.ByToken():
-		return "", fmt.Errorf("%w: serial %s is not recorded in this cluster; issue one with: conclave pki issue", ErrUnauthenticated, p.Serial)
+		return "", fmt.Errorf("%w: serial %s is not recorded in this cluster; issue one with: conclave client-cert issue", ErrUnauthenticated,
+			p.Serial)
 	case rec.RevokedAt != 0 && rec.Role == fsm.RoleForeign:
 		return "", fmt.Errorf("%w: your session was ended at index %d (%s); begin another with: conclave login",
 			ErrRevoked, rec.RevokedAt, rec.Reason)
@@ -328,7 +329,7 @@ func vouched(s *fsm.State, p Principal) error {
 		if d.Serial != "" {
 			what = "--serial 0x" + d.Serial
 		}
-		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave pki deny %s %s --undo",
+		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave client-cert deny %s %s --undo",
 			ErrRevoked, d.Index, by, what)
 	}
 	return Unstolen(s, p)

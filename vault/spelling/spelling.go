@@ -23,6 +23,10 @@ func Changes() []Change {
 		{"key get", "key show"},
 		{"class get", "class show"},
 		{"tang get", "tang show"},
+		{"key budget", "key limit"},
+		{"ceremony genesis", "ceremony generate"},
+		{"wallet get", "wallet show"}, // this and the next were never commands, but people type them after "key get"
+		{"request get", "request show"},
 	}
 }
 

@@ -218,7 +218,7 @@ func (c *cluster) addresses(first int) []string {
 func (c *cluster) identity(name string) string { return filepath.Join(c.secrets, name+".custodian") }
 
 func (c *cluster) genesis(ctx context.Context) error {
-	open := []string{"ceremony", "genesis", "--threshold", fmt.Sprint(threshold)}
+	open := []string{"ceremony", "generate", "--threshold", fmt.Sprint(threshold)}
 	for _, name := range custodians {
 		if _, err := c.run(ctx, nil, "custodian", "new", "--name", name, "--out", c.identity(name)); err != nil {
 			return err
@@ -232,7 +232,7 @@ func (c *cluster) genesis(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	for i, name := range custodians {
 		parts.Go(func() error {
-			_, err := c.run(ctx, c.nodes[i%len(c.nodes)], "ceremony", "genesis", "--identity", c.identity(name), "--roster", strings.TrimSpace(roster))
+			_, err := c.run(ctx, c.nodes[i%len(c.nodes)], "ceremony", "generate", "--identity", c.identity(name), "--roster", strings.TrimSpace(roster))
 			return err
 		})
 	}
@@ -243,7 +243,7 @@ func (c *cluster) genesis(ctx context.Context) error {
 func (c *cluster) unseal(ctx context.Context) error {
 	for _, name := range custodians[:threshold] {
 		err := harness.Poll(ctx, time.Minute, "a share is accepted", func(ctx context.Context) error {
-			_, err := c.run(ctx, nil, "ceremony", "unseal", "--identity", c.identity(name))
+			_, err := c.run(ctx, nil, "unseal", "--identity", c.identity(name))
 			return err
 		})
 		if err != nil {

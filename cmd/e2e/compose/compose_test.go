@@ -248,7 +248,7 @@ func (c *containers) sealedButThere(t *testing.T, which ...string) {
 func (c *containers) unseal(t *testing.T, node string, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		c.ok(t, "conclave ceremony unseal --identity compose-state/"+name+".key --addr "+c.api[node])
+		c.ok(t, "conclave unseal --identity compose-state/"+name+".key --addr "+c.api[node])
 	}
 }
 

@@ -137,15 +137,15 @@ func (m *migration) migrate() {
 	m.next.ok(m.page.Command("migrate"))
 	m.stops = append(m.stops, m.next.serve(m.page.Command("server")))
 	m.next.await("conclave status") // sealed, with the former ca.crt and certificate
-	unseal := m.page.Command("ceremony unseal")
+	unseal := m.page.Command("unseal")
 	m.next.ok(unseal + alicesPassphrase)
 	m.next.ok(strings.ReplaceAll(unseal, "alice", "carol"))
 	m.next.await("conclave health --config n1.yaml --service serving")
 }
 
-const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key get $key -o json; done | jq -s .`
+const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key show $key -o json; done | jq -s .`
 
-// keptOfKeys selects from `key get` what a migration keeps. A destroyed key keeps less, and the built-in classes are code.
+// keptOfKeys selects from `key show` what a migration keeps. A destroyed key keeps less, and the built-in classes are code.
 const (
 	keptOfKeys = `map(if .state | startswith("destroyed") then {id, name, algorithm, class, state, created_at,
 			versions: [.versions[] | {state, changed_at, compromised_at, occurred_at}]}
@@ -166,7 +166,7 @@ func (m *migration) compareCatalog() {
 	for _, c := range []struct{ said, now, filter string }{
 		{"keys.json", getKeys, keptOfKeys},
 		{"classes.json", "conclave class list -o json", keptOfClasses},
-		{"certificates.json", "conclave pki list -o json", keptOfCertificates},
+		{"certificates.json", "conclave client-cert list -o json", keptOfCertificates},
 	} {
 		s := m.next.with("FILTER=" + c.filter)
 		want, got := s.ok(`jq -S "$FILTER" old/said/`+c.said), s.ok(c.now+` | jq -S "$FILTER"`)
@@ -222,7 +222,7 @@ func (m *migration) checkClients() {
 	for _, revoked := range []string{"gone", "former"} {
 		as(m.next, revoked).fails("conclave key list", "was revoked")
 	}
-	as(m.next, "operator").ok("conclave pki issue --role user --name newcomer --out newcomer/")
+	as(m.next, "operator").ok("conclave client-cert issue --role user --name newcomer --out newcomer/")
 
 	m.next.fails("echo hello | conclave mac early/limit-spent", "limit")
 	m.next.ok("for _ in $(seq 7); do echo hello | conclave mac late/limit-life; done") // three of ten were spent
@@ -251,7 +251,7 @@ func (m *migration) grow() {
 		m.next.await(fmt.Sprintf(`key=$(conclave node list -o json | jq -er '.items[] | select(.id == "%[1]s") | .fingerprint')
 			conclave ceremony roster --admit %[1]s --key "$key" --identity bob.identity --identity carol.identity`, node))
 	}
-	m.next.ok("conclave ceremony unseal --identity bob.identity --identity carol.identity")
+	m.next.ok("conclave unseal --identity bob.identity --identity carol.identity")
 	for _, node := range nodes {
 		m.next.await("conclave health --config " + node + ".yaml --service serving")
 	}
@@ -265,8 +265,8 @@ func (m *migration) rotate() {
 	m.next.ok("conclave backup verify after.backup --identity carol.identity")
 	m.checkResults(m.next.with("CONCLAVE_ADDR=" + m.next.ok(`jq -j '.items[2].addr' old/said/nodes.json`)))
 
-	m.next.fails("conclave pki rotate-authority --reason migrated", "--force")
-	m.next.ok("conclave pki rotate-authority --reason migrated --force")
+	m.next.fails("conclave client-cert rotate-authority --reason migrated", "--force")
+	m.next.ok("conclave client-cert rotate-authority --reason migrated --force")
 	m.next.with("CONCLAVE_CACERT=n1.data/ca.crt").await("! cmp -s n1.data/ca.crt old/identities/ca.crt && conclave log verify")
 }
 
@@ -274,6 +274,6 @@ func (m *migration) rotate() {
 func (m *migration) goBack() {
 	m.stop()
 	m.startFormer()
-	m.former.await("conclave ceremony unseal --identity alice.identity.f15aee9 --identity bob.identity.f15aee9" + alicesPassphrase)
+	m.former.await("conclave unseal --identity alice.identity.f15aee9 --identity bob.identity.f15aee9" + alicesPassphrase)
 	m.former.await("echo hello | conclave encrypt early/orders")
 }

@@ -148,7 +148,7 @@ func (c *cluster) join(ctx context.Context, first, end int) error {
 
 // unseal has three custodians generate the master key, and two of them give their shares.
 func (c *cluster) unseal(ctx context.Context) error {
-	custodians, genesis := []string{"alice", "bob", "carol"}, "ceremony genesis --threshold 2 --field roster_sha256"
+	custodians, genesis := []string{"alice", "bob", "carol"}, "ceremony generate --threshold 2 --field roster_sha256"
 	for _, name := range custodians {
 		if _, err := c.run(ctx, "custodian new --name "+name+" --out "+name); err != nil {
 			return err
@@ -162,7 +162,7 @@ func (c *cluster) unseal(ctx context.Context) error {
 	var ceremony errgroup.Group
 	for _, name := range custodians {
 		ceremony.Go(func() error {
-			_, err := c.run(ctx, "ceremony genesis --identity "+name+" --roster "+roster)
+			_, err := c.run(ctx, "ceremony generate --identity "+name+" --roster "+roster)
 			return err
 		})
 	}
@@ -170,7 +170,7 @@ func (c *cluster) unseal(ctx context.Context) error {
 		return err
 	}
 	for _, name := range custodians[:2] {
-		if err := c.insist(ctx, "ceremony unseal --identity "+name); err != nil {
+		if err := c.insist(ctx, "unseal --identity "+name); err != nil {
 			return err
 		}
 	}

@@ -33,7 +33,7 @@ func KeepCA(path string, text []byte) error {
 	}
 	if !sameCluster(there, text) {
 		return fmt.Errorf("%s holds another cluster's CA certificate and is not overwritten; get this cluster's with: "+
-			"conclave pki authority --out FILE", path)
+			"conclave client-cert authority --out FILE", path)
 	}
 	return replaceCA(path, text)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,16 +15,16 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual"
 )
 
-// groups of the commands, as the first help lists them. What is in none comes last.
+// groups are the headings of "conclave help commands". A command that is in none comes last.
 var groups = []struct{ title, commands string }{
-	{"Keys", "key class sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp apply export bulk incident lockdown"},
-	{"Certificate authorities", "ca"},
-	{"Wallets", "wallet"},
-	{"Identity and access", "context whoami login logout factor provider grant deny roles " +
-		"group review can-i who-can why request"},
+	{"Keys", "key class apply export bulk incident lockdown"},
+	{"Using keys", "sign verify encrypt decrypt rewrap mac verify-mac datakey agree encapsulate decapsulate pgp ca wallet"},
+	{"Credentials", "context whoami login logout factor passkey client-cert token provider"},
+	{"Access and approvals", "grant deny roles actions group review can-i who-can why request"},
 	{"Audit", "log watch usage report"},
-	{"Cluster", "status alerts console node client-cert token agent kms-plugin kmip p11 aws tang " +
-		"backup seal unseal ceremony custodian rehearse level clock actions"},
+	{"Integrations", "agent kms-plugin kmip p11 aws tang"},
+	{"Cluster", "status alerts console node backup seal level clock"},
+	{"Custodians", "unseal ceremony custodian rehearse"},
 	{"On a node's machine", "dev init join server health doctor hsm log-key recover restore migrate"},
 }
 
@@ -43,10 +44,17 @@ func (e *Env) addHelp(root *cobra.Command) {
 		return err
 	})
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
-		_ = e.paged(func() error { return e.WriteText(Help(c, wide)) }) // stdout is where an error would go
+		if c == root {
+			e.showHelp(overview(wide))
+			return
+		}
+		e.showHelp(Help(c, wide))
 	})
-	e.addManual(root, wide)
-	refuseUnknownTopics(root)
+	e.addTopics(root, wide)
+}
+
+func (e *Env) showHelp(text string) {
+	_ = e.paged(func() error { return e.WriteText(text) }) // stdout is where an error would go
 }
 
 // Help returns a command's own description and usage, for a terminal of the given width.
@@ -54,51 +62,13 @@ func Help(c *cobra.Command, wide int) string {
 	return wrapped(cmp.Or(c.Long, c.Short), wide) + "\n" + howTo(c, wide)
 }
 
-// refuseUnknownTopics: the root command takes any argument, so help would show its own text for a topic that is misspelt.
-func refuseUnknownTopics(root *cobra.Command) {
-	root.InitDefaultHelpCmd()
-	help, _, err := root.Find([]string{"help"})
-	if err != nil || help == root {
-		return
-	}
-	show := help.Run
-	help.Run, help.RunE = nil, func(c *cobra.Command, args []string) error {
-		if found, _, err := root.Find(args); len(args) > 0 && (err != nil || found == root) {
-			try := "conclave help"
-			for _, c := range root.Commands() {
-				if begin := args[0][:min(3, len(args[0]))]; strings.HasPrefix(c.Name(), begin) {
-					try += ", conclave help " + c.Name()
-				}
-			}
-			return BadArgument(fmt.Sprintf("there is no topic %q", args[0]), try)
-		}
-		show(c, args)
-		return nil
-	}
-}
-
-// addManual makes each page of the manual a help topic. The page of a command is what its help begins with.
-func (e *Env) addManual(root *cobra.Command, wide int) {
-	for _, page := range manual.Topics() {
-		if c, _, err := root.Find([]string{page.Topic}); err == nil && c != root {
-			for _, sub := range c.Commands() { // the page is not theirs
-				sub.SetHelpFunc(root.HelpFunc())
-			}
-			c.SetHelpFunc(func(c *cobra.Command, _ []string) {
-				_ = e.paged(func() error { return e.WriteText(page.Text(wide) + "\n" + howTo(c, wide)) })
-			})
-			continue
-		}
-		topic := &cobra.Command{Use: page.Topic, Aliases: page.Aliases, Short: page.Title}
-		topic.SetHelpFunc(func(*cobra.Command, []string) { _ = e.paged(func() error { return e.WriteText(page.Text(wide)) }) })
-		root.AddCommand(topic)
-	}
-}
-
-// howTo is how a command is called. The flags of every command are shown by the first help alone.
+// howTo returns a command's usage, subcommands and flags. The global flags are listed only for the root.
 func howTo(c *cobra.Command, wide int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage:\n  %s\n", strings.ReplaceAll(strings.TrimSpace(wrapped(call(c), wide-6)), "\n", "\n      "))
+	if c.HasAvailableSubCommands() && takesArguments(c) {
+		fmt.Fprintf(&b, "  %s COMMAND\n", c.CommandPath())
+	}
 	if NeedsLinux(c) {
 		b.WriteString("\nThis command needs Linux.\n")
 	}
@@ -108,38 +78,29 @@ func howTo(c *cobra.Command, wide int) string {
 	if c.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s", wrapped(c.Example, wide))
 	}
-	rest := "Commands"
-	for _, g := range c.Groups() {
-		list(&b, c, g.Title, wide, func(sub *cobra.Command) bool { return sub.GroupID == g.ID })
-		rest = "Others"
-	}
-	list(&b, c, rest, wide, func(sub *cobra.Command) bool { return sub.GroupID == "" && sub.IsAvailableCommand() })
+	listCommands(&b, c, wide)
 	if flags := c.LocalFlags(); flags.HasAvailableFlags() {
 		fmt.Fprintf(&b, "\nFlags:\n%s", flags.FlagUsagesWrapped(wide))
 	}
-	if c.HasParent() {
-		fmt.Fprintf(&b, "\nFlags of every command, such as -o json and --timeout: %s --help\n", c.Root().Name())
-	}
 	if !c.HasParent() {
-		listTopics(&b, wide)
+		return b.String()
 	}
+	b.WriteString("\n")
+	if c.Parent() == c.Root() && slices.ContainsFunc(manual.Topics(), func(p manual.Page) bool { return p.Topic == c.Name() }) {
+		fmt.Fprintf(&b, "In the manual: conclave help %s\n", c.Name())
+	}
+	b.WriteString("Flags of every command, such as -o json and --timeout: conclave help options\n")
 	return b.String()
 }
 
-// listTopics writes the manual's table of contents.
-func listTopics(b *strings.Builder, wide int) {
-	pages, width, section := manual.Pages(), 0, ""
-	for _, page := range pages {
-		width = max(width, len(page.Topic))
+// listCommands writes the commands below c, by group.
+func listCommands(b *strings.Builder, c *cobra.Command, wide int) {
+	rest := "Commands"
+	for _, g := range c.Groups() {
+		list(b, c, g.Title, wide, func(sub *cobra.Command) bool { return sub.GroupID == g.ID })
+		rest = "Others"
 	}
-	b.WriteString("\nManual: conclave help TOPIC\n")
-	for _, page := range pages {
-		if page.Section != section {
-			section = page.Section
-			fmt.Fprintf(b, "\n%s\n", section)
-		}
-		row(b, page.Topic, page.Title, width, wide)
-	}
+	list(b, c, rest, wide, func(sub *cobra.Command) bool { return sub.GroupID == "" && sub.IsAvailableCommand() })
 }
 
 // row writes a name in a column of the given width, and its text beside it.
@@ -151,11 +112,13 @@ func row(b *strings.Builder, name, text string, width, wide int) {
 
 // call is a command as it is typed.
 func call(c *cobra.Command) string {
-	if c.HasAvailableSubCommands() {
+	if c.HasAvailableSubCommands() && !takesArguments(c) {
 		return c.CommandPath() + " COMMAND"
 	}
 	return c.UseLine()
 }
+
+func takesArguments(c *cobra.Command) bool { return c.Use != c.Name() }
 
 // list writes those of the commands below c that are wanted.
 func list(b *strings.Builder, c *cobra.Command, title string, wide int, wanted func(*cobra.Command) bool) {

@@ -352,7 +352,7 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	}
 	if path := cmd.CommandPath(); kind.Of(err) == kind.NotFound && (strings.HasSuffix(path, " client-cert deny") ||
 		strings.HasSuffix(path, " client-cert distrust")) {
-		return "conclave pki trusted"
+		return "conclave client-cert trusted"
 	}
 	if kind.Of(err) == kind.NotFound && cmd.HasParent() {
 		switch group := cmd.Parent(); group.Name() {
@@ -391,19 +391,20 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 
 // remedies are what usually helps. A kind without one has none that fits all its errors, which say themselves what helps: conflicts, denials.
 var remedies = map[kind.Kind]string{
-	kind.NotFound:        "conclave key list",
-	kind.AlreadyExists:   "another name: names are never reused, even after a key is destroyed",
-	kind.Unauthenticated: "check CONCLAVE_CERT and CONCLAVE_KEY; an administrator issues a certificate with: conclave pki issue --role user --name HOLDER",
-	kind.NeedsApproval:   "conclave approval list   (shows who approves what)",
-	kind.Unavailable:     "conclave status",
-	kind.BarrierPending:  "conclave status",
-	kind.Sealed:          "conclave ceremony unseal --identity FILE",
-	kind.KeyState:        "conclave key get NAME   (shows the state and its reason)",
-	kind.RequestReused:   "leave --request-id out",
-	kind.RequestExpired:  "check the outcome of the first request (conclave log list), then leave --request-id out",
-	kind.Ceremony:        "conclave ceremony status",
-	kind.Uninitialised:   "conclave init",
-	kind.Deadline:        "conclave status",
+	kind.NotFound:      "conclave key list",
+	kind.AlreadyExists: "another name: names are never reused, even after a key is destroyed",
+	kind.Unauthenticated: "check CONCLAVE_CERT and CONCLAVE_KEY; an administrator issues a certificate with: conclave client-cert issue " +
+		"--role user --name HOLDER",
+	kind.NeedsApproval:  "conclave request rules   (shows who approves what)",
+	kind.Unavailable:    "conclave status",
+	kind.BarrierPending: "conclave status",
+	kind.Sealed:         "conclave unseal --identity FILE",
+	kind.KeyState:       "conclave key show NAME   (shows the state and its reason)",
+	kind.RequestReused:  "leave --request-id out",
+	kind.RequestExpired: "check the outcome of the first request (conclave log list), then leave --request-id out",
+	kind.Ceremony:       "conclave ceremony status",
+	kind.Uninitialised:  "conclave init",
+	kind.Deadline:       "conclave status",
 }
 
 // Verdict prints what a verification found, also where it found that the input is not valid: a script that reads the object must

@@ -73,33 +73,8 @@ func newRoot(d Deps) (*cobra.Command, *Env) {
 	root := &cobra.Command{
 		Use:   "conclave",
 		Short: "A distributed, replicated key vault cluster",
-		Long: `Conclave manages cryptographic keys from creation to destruction, and can use
-them on every node of a cluster.
+		Long:  introduction + "\n\n" + options, // for the reference and the manual page; --help shows the overview
 
-Save the cluster's address and your credentials with conclave context add.
-These environment variables, and the flags of the same name, take precedence:
-
-  CONCLAVE_ADDR    addresses of nodes: host:port, comma separated
-  CONCLAVE_CACERT  file: PEM certificate of the cluster's CA
-  CONCLAVE_CERT    file: your PEM certificate
-  CONCLAVE_KEY     file: its PEM private key
-
-If the key is encrypted, set CONCLAVE_KEY_PASSPHRASE_FILE.
-To use an API token instead, set CONCLAVE_TOKEN_FILE or CONCLAVE_TOKEN.
-To log in through your company's identity provider, run conclave login.
-
-A flag that takes a list can be repeated, and takes one item per line, as in
---from "$(cat networks.txt)". Commas separate items too, unless an item can
-contain one (name=value pairs, file names).
-
-For guides and runbooks, run conclave help TOPIC. The topics are listed below.
-To load shell completion, which includes key names, run
-source <(conclave completion bash). It also supports zsh, fish and powershell.
-
-Exit codes: 0 ok, 1 error, 2 bad usage or argument, 3 not found,
-4 unauthenticated or denied, 5 needs approval, 6 unavailable or pending,
-7 sealed, 8 refused by the key's state, 9 does not verify, 10 already exists,
-11 an alert is raised.`,
 		SilenceUsage: true, SilenceErrors: true, DisableFlagsInUseLine: true, SuggestionsMinimumDistance: 2, // letters that differ
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -193,6 +168,13 @@ func checkEmpty(cmd *cobra.Command) (err error) {
 	return err
 }
 
+// synonyms are verbs that people type for each other. They are only suggested, because a guess must not change anything.
+var synonyms = [][]string{{"show", "get", "describe"}, {"list", "ls"}, {"create", "add", "new"}, {"remove", "delete", "rm"}}
+
+func areSynonyms(a, b string) bool {
+	return slices.ContainsFunc(synonyms, func(verbs []string) bool { return slices.Contains(verbs, a) && slices.Contains(verbs, b) })
+}
+
 func needsSubcommand(c *cobra.Command, args []string) error {
 	var names []string
 	for _, sub := range c.Commands() {
@@ -204,7 +186,7 @@ func needsSubcommand(c *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		what = fmt.Sprintf("unknown command %q", args[0])
 		for _, sub := range c.Commands() {
-			if slices.Contains(sub.SuggestFor, args[0]) {
+			if slices.Contains(sub.SuggestFor, args[0]) || try == "" && areSynonyms(sub.Name(), args[0]) {
 				try = sub.CommandPath()
 			}
 		}

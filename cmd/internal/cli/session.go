@@ -68,10 +68,11 @@ func (e *Env) warnOfEnd(pair tls.Certificate, ca []byte) {
 	left := time.Until(leaf.NotAfter)
 	switch {
 	case left <= 0:
-		e.Say("warning: your certificate expired on %s; ask an administrator for a new one (conclave pki issue); if no administrator is "+
+		e.Say("warning: your certificate expired on %s; ask an administrator for a new one (conclave client-cert issue); if no administrator is "+
 			"left, the custodians can appoint one (conclave ceremony appoint)", FormatDate(leaf.NotAfter))
 	case left < min(warnBefore, leaf.NotAfter.Sub(leaf.NotBefore)/3):
-		e.Say("warning: your certificate expires on %s, in %s; renew it with: conclave pki renew", FormatDate(leaf.NotAfter), roughly(left))
+		e.Say("warning: your certificate expires on %s, in %s; renew it with: conclave client-cert renew", FormatDate(leaf.NotAfter),
+			roughly(left))
 	}
 }
 
@@ -83,7 +84,7 @@ func AuthorityWarning(end, now time.Time) string {
 			"DATA_DIR/ca.crt", FormatDate(end))
 	case left < warnBefore:
 		return fmt.Sprintf("your copy of the cluster's CA certificate expires on %s; get the current one with: "+
-			"conclave pki authority --out FILE", FormatDate(end))
+			"conclave client-cert authority --out FILE", FormatDate(end))
 	}
 	return ""
 }

@@ -35,7 +35,7 @@ func TestCompletingNeverHangs(t *testing.T) {
 	} {
 		env["CONCLAVE_ADDR"] = c.addr
 		start := time.Now()
-		got := runWithin(c.may, env, nil, "__complete", "key", "get", "")
+		got := runWithin(c.may, env, nil, "__complete", "key", "show", "")
 		if got.stdout != c.want || got.code != 0 {
 			t.Errorf("%s: %+v, want %q", c.addr, got, c.want)
 		}

@@ -60,7 +60,7 @@ func TestCommandsOfOtherPackagesStandInTheSameFrame(t *testing.T) {
 		"several lines": {fails(errors.Join(errors.New("a"), errors.New("b"))), []string{"extra"},
 			outcome{1, "", "conclave: extra: a; b\n"}},
 		"kind": {fails(kind.New(kind.NeedsApproval, "two officers", nil)), []string{"extra"},
-			outcome{5, "", "conclave: extra: two officers\n  try: conclave approval list   (shows who approves what)\n"}},
+			outcome{5, "", "conclave: extra: two officers\n  try: conclave request rules   (shows who approves what)\n"}},
 		"hint of its own": {fails(kind.New(kind.Ceremony, "closed", map[string]string{"try": "conclave ceremony status x"})), []string{"extra"},
 			outcome{1, "", "conclave: extra: closed\n  try: conclave ceremony status x\n"}},
 		"usage": {fails(nil), []string{"extra", "x"},
@@ -177,7 +177,7 @@ func TestTheCAOfAnotherCluster(t *testing.T) {
 	if err := errors.Join(os.WriteFile(env["CONCLAVE_CACERT"], other.CA(), 0o600), c.Custodians[0].Create(identity, nil)); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"status"}, {"ceremony", "unseal", "--identity", identity}} {
+	for _, args := range [][]string{{"status"}, {"unseal", "--identity", identity}} {
 		got := run(env, ceremonies, args...)
 		if got.code != kind.ExitDenied || !strings.Contains(got.stderr, "the CA certificate belongs to another cluster") || !strings.Contains(got.stderr, "try: check CONCLAVE_CACERT") || strings.Contains(got.stderr, "does not know the key") {
 			t.Errorf("%q: %+v", args, got)

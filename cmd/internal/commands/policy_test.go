@@ -75,10 +75,10 @@ func randomPolicy(t *testing.T, env variables, r *rand.Rand, secret string) {
 	}
 	do("provider add corp --issuer https://127.0.0.1:1 --audience conclave --groups-claim groups --jwks-file " + policyFile(t, providerKeys) +
 		" --client-secret-file " + secret + pick("| --max-life 1h| --require b=1 --require a=2"))
-	do("pki deny corp --identity " + pick("kim|lee"))
+	do("client-cert deny corp --identity " + pick("kim|lee"))
 	company := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: companyCA(t)})
-	do("pki trust prod --match dns:{name}.example.com --identity {name} --ca " + policyFile(t, string(company)))
-	do("pki deny prod " + pick("--identity web|--serial 0x1234"))
+	do("client-cert trust prod --match dns:{name}.example.com --identity {name} --ca " + policyFile(t, string(company)))
+	do("client-cert deny prod " + pick("--identity web|--serial 0x1234"))
 	for _, group := range []string{"red", "blue"} {
 		do("group add " + group + " " + pick("ada|bob|eve|ada bob|bob corp/kim|ada eve corp/lee"))
 	}
@@ -96,7 +96,7 @@ func randomPolicy(t *testing.T, env variables, r *rand.Rand, secret string) {
 			pick("a|a/x|b|*|class:gold"), pick("|||--factor|--from 10.0.0.0/8|--review-after 30d --owner bob"),
 		}, " "))
 	}
-	do("approval require " + pick("destroy 1 red|export 2|lift 2"))
+	do("request require " + pick("destroy 1 red|export 2|lift 2"))
 }
 
 func TestAnExportedPolicyGivesTheSameAnswers(t *testing.T) {

@@ -34,11 +34,12 @@ type Candidate struct {
 	Sole bool
 }
 
-// ReadCandidate reads what "conclave pki request" wrote.
+// ReadCandidate reads what "conclave client-cert request" wrote.
 func ReadCandidate(text []byte) (Candidate, error) {
 	der, err := textfile.Request(text)
 	if err != nil {
-		return Candidate{}, fmt.Errorf("not a certificate request (%w); the new administrator can create one with: conclave pki request", err)
+		return Candidate{}, fmt.Errorf("not a certificate request (%w); the new administrator can create one with: conclave client-cert "+
+			"request", err)
 	}
 	r, err := pki.ParseRequest(der)
 	if err != nil {

@@ -167,7 +167,7 @@ const custodiansCommand = "  conclave ceremony recover " + requestFile + " --ide
 func (g *Guide) words() string {
 	text := "Read them these verification words:\n" + g.request.Words()
 	if a := g.admin; a != nil && !a.local {
-		text += fmt.Sprintf("\nIn step 3, %s reads them the key_words of conclave pki request.", a.name)
+		text += fmt.Sprintf("\nIn step 3, %s reads them the key_words of conclave client-cert request.", a.name)
 	}
 	return text
 }

@@ -230,9 +230,9 @@ func (s *State) completeBarrier(e entry, event fsm.Event) error {
 
 // orders are the commands that a migration must not lose, by what an operator calls them.
 var orders = map[uint32]string{
-	typeIssueCert: "pki issue", typeRevokeCerts: "pki revoke", typeCreateKey: "key create", typeImportKey: "key import",
+	typeIssueCert: "client-cert issue", typeRevokeCerts: "client-cert revoke", typeCreateKey: "key create", typeImportKey: "key import",
 	typeRotateKey: "key rotate", typeChangeKey: "a change of a key's state", typeUpdateKey: "key update", typeSetKeyClass: "key set-class",
-	typeExportKey: "key export", typeSetBudget: "key budget", typeExecuteDue: "a scheduled change of a key",
+	typeExportKey: "key export", typeSetBudget: "key limit", typeExecuteDue: "a scheduled change of a key",
 	typeCreateClass: "class create", typeUpdateClass: "class update", typeDeleteClass: "class delete",
 }
 

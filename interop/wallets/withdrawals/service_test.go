@@ -132,7 +132,7 @@ func TestAStoppedWalletFailsNoWithdrawal(t *testing.T) {
 	e := newExchange(t)
 	for i, commands := range [][2]string{
 		{"conclave key suspend hot --reason test", "conclave key resume hot --reason test"},
-		{"conclave deny payouts sign hot --field items.0.id >deny.id", "conclave grants remove $(cat deny.id)"},
+		{"conclave deny payouts sign hot --field items.0.id >deny.id", "conclave grant remove $(cat deny.id)"},
 	} {
 		first, second := fmt.Sprint("first-", i), fmt.Sprint("second-", i)
 		e.cluster.Run(t, commands[0])

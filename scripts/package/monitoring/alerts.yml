@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} clients have not renewed their certificates or tokens."
-          description: "Find them with conclave pki list and conclave token list. Have them renewed or replaced; revoke those that are retired."
+          description: "Find them with conclave client-cert list and conclave token list. Have them renewed or replaced; revoke those that are retired."
 
       - alert: ConclaveBackupFailed
         expr: conclave_backup_failed == 1
@@ -338,7 +338,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Grants are past their review date."
-          description: "Run conclave grants list --overdue."
+          description: "Run conclave grant list --overdue."
 
       - alert: ConclaveApprovalsWaiting
         expr: max by (job) (conclave_alert{name="approvals-waiting"}) == 1
@@ -493,7 +493,7 @@ groups:
         labels: {severity: notice}
         annotations:
           summary: "administrator-renewal-due: without an administrator, custodians must meet to appoint one."
-          description: "Run conclave pki renew."
+          description: "Run conclave client-cert renew."
 
       - alert: ConclaveBackupNever
         expr: min by (job) (conclave_alert{name="backup-never"}) == 1

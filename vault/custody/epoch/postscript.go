@@ -31,7 +31,7 @@ type KeyMaker string
 // The makers of a key.
 const (
 	ByOperator KeyMaker = "operator"      // the guide generated it on the node's machine
-	ByOwner    KeyMaker = "administrator" // with conclave pki request
+	ByOwner    KeyMaker = "administrator" // with conclave client-cert request
 )
 
 // postscript is a whole plan after a request, and only KeyMaker after a plan.

@@ -110,16 +110,17 @@ func (k *Keeper) Holds() bool { return k.unsealedAt.Load() != 0 }
 func (k *Keeper) Unsealed(s *fsm.State) error {
 	at := k.unsealedAt.Load()
 	if at == 0 && k.loss.Load() != nil {
-		return fmt.Errorf("%w: the HSM of node %s lost its master; when it is back custodians unseal with: conclave ceremony unseal", hsm.ErrSealed, k.plane.Node)
+		return fmt.Errorf("%w: the HSM of node %s lost its master; when it is back custodians unseal with: conclave unseal", hsm.ErrSealed,
+			k.plane.Node)
 	}
 	if at != 0 && k.replaced(s, at) {
 		return fmt.Errorf("%w: this process no longer serves as node %s: the node was removed, or another process was unsealed on a copy of its data; stop this process", hsm.ErrSealed, k.plane.Node)
 	}
 	if at == 0 || s.Cluster().SealedAt > at {
-		return fmt.Errorf("%w: node %s; custodians unseal it with: conclave ceremony unseal", hsm.ErrSealed, k.plane.Node)
+		return fmt.Errorf("%w: node %s; custodians unseal it with: conclave unseal", hsm.ErrSealed, k.plane.Node)
 	}
 	if k.outdated(s) {
-		return fmt.Errorf("%w: node %s lacks the new master; custodians give it with: conclave ceremony unseal", hsm.ErrSealed, k.plane.Node)
+		return fmt.Errorf("%w: node %s lacks the new master; custodians give it with: conclave unseal", hsm.ErrSealed, k.plane.Node)
 	}
 	return nil
 }
@@ -176,7 +177,7 @@ func (k *Keeper) obeySeal(s *fsm.State) {
 			return
 		}
 		if !ordered {
-			k.log.Error("sealed: keys are wrapped under a new master, which this node lacks; custodians give it with: conclave ceremony unseal")
+			k.log.Error("sealed: keys are wrapped under a new master, which this node lacks; custodians give it with: conclave unseal")
 			return
 		}
 		k.log.Info("sealed by order", "index", max(s.Cluster().SealedAt, self.RemovedAt))
@@ -327,7 +328,8 @@ func (k *Keeper) noticeLossLocked() {
 	}
 	k.loss.Store(&err)
 	k.unsealedAt.Store(0)
-	k.log.Error("the HSM has no master any more; this node is sealed, check the HSM. If the node stays sealed when it is back, unseal with: conclave ceremony unseal", "err", err)
+	k.log.Error("the HSM has no master any more; this node is sealed, check the HSM. If the node stays sealed when it is back, unseal "+
+		"with: conclave unseal", "err", err)
 	k.cfg.Guard.Purge()
 	k.rotation.open.Store(false) // it went with the master
 	if k.cfg.Mode == Persistent {

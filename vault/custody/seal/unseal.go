@@ -167,7 +167,8 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 		return verdict, nil
 	}
 	if open, _ := s.Ceremonies().Open(fsm.PurposeUnseal); open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
-		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: conclave ceremony unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
+		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: "+
+			"conclave unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
 	}
 	share, reason := openShare(k.cfg.Token, k.plane.Node, k.cfg.Mode, s, m, roster, d)
 	if reason != "" {

@@ -108,10 +108,10 @@ func revokeOthers(m *fsm.Misuse) string {
 func revoke(m *fsm.Misuse) string {
 	switch role := m.Who.Role(); role {
 	case fsm.RoleAdministrator, fsm.RoleAuditor, fsm.RoleUser:
-		return fmt.Sprintf("conclave pki revoke --role %s --name %s%s", role, fsm.Quoted(m.Who.Name()), reason(m))
+		return fmt.Sprintf("conclave client-cert revoke --role %s --name %s%s", role, fsm.Quoted(m.Who.Name()), reason(m))
 	case fsm.RoleForeign:
 		authority, identity, _ := strings.Cut(m.Who.Name(), "/")
-		return fmt.Sprintf("conclave pki deny %s --identity %s%s", authority, fsm.Quoted(identity), reason(m))
+		return fmt.Sprintf("conclave client-cert deny %s --identity %s%s", authority, fsm.Quoted(identity), reason(m))
 	}
 	return investigate(m)
 }

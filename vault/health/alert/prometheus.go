@@ -106,7 +106,7 @@ var promRules = []promRule{
 	{name: "ConclaveClientsExpiring", of: []string{"clients-ending"}, wait: 15 * time.Minute,
 		expr:    `min by (job) (conclave_clients_expiring) > 0`,
 		summary: `{{ $value }} clients have not renewed their certificates or tokens.`,
-		description: `Find them with conclave pki list and conclave token list. Have them renewed or replaced; revoke ` +
+		description: `Find them with conclave client-cert list and conclave token list. Have them renewed or replaced; revoke ` +
 			`those that are retired.`},
 	{name: "ConclaveBackupFailed", of: []string{"backup-failed"}, wait: 30 * time.Minute,
 		expr:        `conclave_backup_failed == 1`,
@@ -194,7 +194,7 @@ var promRules = []promRule{
 		description: `Run conclave ca list.`},
 	{name: "ConclaveReviewsOverdue", of: []string{"reviews-overdue"}, wait: 15 * time.Minute,
 		summary:     "Grants are past their review date.",
-		description: `Run conclave grants list --overdue.`},
+		description: `Run conclave grant list --overdue.`},
 	{name: "ConclaveApprovalsWaiting", of: []string{"approvals-waiting"}, wait: time.Hour,
 		summary:     `Requests have waited for approval for an hour.`,
 		description: `Run conclave request list.`},

@@ -151,7 +151,7 @@ var Rules = []Rule{
 	{Name: NodeGone, Severity: Warning, Cluster: true, hold: time.Minute, Why: "the cluster stops when half of its voters are gone", Next: "conclave status",
 		what: func(f Facts) string { return gone(f.Gone) }},
 	{Name: "node-sealed", Severity: Critical, hold: 5 * time.Minute,
-		Why: "it cannot use keys until custodians unseal it", Next: "conclave ceremony unseal --identity FILE",
+		Why: "it cannot use keys until custodians unseal it", Next: "conclave unseal --identity FILE",
 		what: func(f Facts) string { return when(f.Sealed, "the node is sealed") }},
 	{Name: ModuleHung, Severity: Critical,
 		Why: "it cannot use keys or accept connections until the call returns or the node restarts", Next: "conclave help devices",
@@ -199,7 +199,8 @@ var Rules = []Rule{
 	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true,
 		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator",
 		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, authorityWithin) }},
-	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused", Next: "conclave pki list",
+	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused",
+		Next: "conclave client-cert list",
 		what: func(f Facts) string {
 			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
 				"only certificates or tokens in the last tenth of their lifetime")
@@ -228,7 +229,7 @@ var Rules = []Rule{
 			return count(f.State.Schedule().CountEnding(f.Now.Add(keysWithin), maxDates), "key is", "keys are", "deactivated within 30 days")
 		}},
 	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why:  "an attacker has their material, but they are not reported as compromised; key get on the compromised key lists them",
+		Why:  "an attacker has their material, but they are not reported as compromised; key show on the compromised key lists them",
 		Next: "conclave help stolen-key",
 		what: func(f Facts) string {
 			return count(f.State.Compromises().CountTwins(), "key is", "keys are", "the same as a compromised one")
@@ -258,7 +259,7 @@ var Rules = []Rule{
 			return count(f.DrillsOverdue, "custodian has", "custodians have", "not proved possession of their share for 180 days")
 		}},
 	{Name: "reviews-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why: "they stay in force, and nobody has confirmed that they are still needed", Next: "conclave grants list --overdue",
+		Why: "they stay in force, and nobody has confirmed that they are still needed", Next: "conclave grant list --overdue",
 		what: func(f Facts) string {
 			return count(those(f.State.Access().Grants(), func(g *fsm.Grant) bool { return !g.Deny && f.Now.After(g.ReviewBy) }), "grant is", "grants are", "past the date of review")
 		}},
@@ -332,7 +333,7 @@ var Rules = []Rule{
 			return when(f.Datacenters > 1 && f.NeedsOne, "the loss of one datacenter would stop the cluster")
 		}},
 	{Name: "administrator-renewal-due", Severity: Notice, Cluster: true, slow: true,
-		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave pki renew",
+		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave client-cert renew",
 		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, renewalWithin) }},
 	{Name: "backup-never", Severity: Notice, Cluster: true, unanimous: true,
 		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",

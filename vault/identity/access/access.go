@@ -66,7 +66,8 @@ func (ch Change) Command(s *fsm.State, c policy.Principal) (cmd fsm.ChangeGrants
 			}
 		}
 		if g == nil {
-			return cmd, cmp.Or(policy.Authorize(s, c, fsm.ActionGrant, within(fsm.Everything)), fmt.Errorf("%w: there is no grant %.40q; see conclave grants list", guard.ErrNotFound, id))
+			return cmd, cmp.Or(policy.Authorize(s, c, fsm.ActionGrant, within(fsm.Everything)),
+				fmt.Errorf("%w: there is no grant %.40q; see conclave grant list", guard.ErrNotFound, id))
 		}
 		cmd.Remove = append(cmd.Remove, g.Rule)
 	}

@@ -98,7 +98,7 @@ func (q Query) answer(s *fsm.State, c policy.Principal) (Explanation, error) {
 		case err != nil:
 			return Explanation{}, invalid(err)
 		case who.IsGroup():
-			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see conclave grants list --who %[1]s", who))
+			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see conclave grant list --who %[1]s", who))
 		}
 		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), knownGroups(s, who), false
 	} else if !overseer && policy.Authorize(s, c, fsm.ReadKey, on) != nil && !asked.Ask(s, nil).Allowed {

@@ -186,7 +186,7 @@ func Identify(s *fsm.State, chain []*x509.Certificate, now time.Time) (policy.Pr
 			continue
 		case who.Vouched != 0:
 			return policy.Principal{}, time.Time{}, fmt.Errorf("%w: two trusted CAs accept it, and their rules give it different identities; "+
-				"an administrator can separate the rules (conclave pki trust)", policy.ErrUnauthenticated)
+				"an administrator can separate the rules (conclave client-cert trust)", policy.ErrUnauthenticated)
 		}
 		until = path.Until
 		who = policy.Principal{
@@ -202,5 +202,5 @@ func Identify(s *fsm.State, chain []*x509.Certificate, now time.Time) (policy.Pr
 		return who, until, told
 	}
 	return who, until, fmt.Errorf("%w: no CA that the cluster trusts currently accepts it; an administrator can find the cause with: "+
-		"conclave pki trust … --try CERTIFICATE", policy.ErrUnauthenticated)
+		"conclave client-cert trust … --try CERTIFICATE", policy.ErrUnauthenticated)
 }

@@ -90,7 +90,8 @@ func renewable(s *fsm.State, c policy.Principal, asked time.Duration) error {
 	rec, _ := s.Certificate(c.Credential)
 	was := warrant.LifeOf(rec.NotBefore.Time(), rec.NotAfter.Time())
 	if asked > was && c.ID.Role() != fsm.RoleAdministrator {
-		return fmt.Errorf("%w: you asked for %s, but the present certificate was for %s; only an administrator can issue a longer one (conclave pki issue)", policy.ErrDenied, asked, was)
+		return fmt.Errorf("%w: you asked for %s, but the present certificate was for %s; only an administrator can issue a longer one "+
+			"(conclave client-cert issue)", policy.ErrDenied, asked, was)
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 	}
 	if ofAuthority(s, order) {
 		return fmt.Errorf("serial %s belongs to a CA, and a denial applies to one client's certificate; to reject everything that the CA "+
-			"issued: conclave pki distrust %.80s", order.Serial, order.Authority)
+			"issued: conclave client-cert distrust %.80s", order.Serial, order.Authority)
 	}
 	known := s.Access().Identity(fsm.Who(order.Authority+"/"+order.Identity).Actor(s.ClusterID())) != nil // a provider may call somebody @kim
 	if group, is := strings.CutPrefix(order.Identity, "@"); is && !known {

@@ -92,7 +92,8 @@ func (k *Keeper) anotherServes(ctx context.Context, ch NodeChange) error {
 		return nil
 	}
 	return &control.Refused{Code: fsm.CodeConflict, Message: fmt.Sprintf(
-		"node %s is the last one that serves, and no key could be used without it: undrain another, or have custodians unseal one (conclave ceremony unseal); or seal the cluster (conclave seal)", ch.Node)}
+		"node %s is the last one that serves, and no key could be used without it: undrain another, or have custodians unseal one (conclave "+
+			"unseal); or seal the cluster (conclave seal)", ch.Node)}
 }
 
 // Device is what a token says of itself, as the state keeps it.

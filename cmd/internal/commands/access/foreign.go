@@ -36,7 +36,8 @@ and --group are built from those parts.
 
 In a key's "users" label, refer to these clients as NAME/IDENTITY or @NAME/GROUP. An existing external CA called NAME is replaced.
 
-  conclave pki trust prod --ca prod-ca.crt --match 'spiffe://prod.example/ns/{ns}/sa/{name}' --identity '{ns}.{name}' --group '{ns}' --try web.crt
+  conclave client-cert trust prod --ca prod-ca.crt --match 'spiffe://prod.example/ns/{ns}/sa/{name}' ` +
+			`--identity '{ns}.{name}' --group '{ns}' --try web.crt
 
 The match can also be dns:{name}.svc.example, email:{name}@example.com or cn:{name}.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -105,7 +106,7 @@ func overlapping(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthori
 	if len(rules) == 0 {
 		return ""
 	}
-	back := "conclave pki distrust " + next.GetName()
+	back := "conclave client-cert distrust " + next.GetName()
 	if was >= 0 {
 		back = "this command with the previous rule, --match '" + there[was].GetMatch() + "'"
 	}
@@ -131,7 +132,7 @@ func renamed(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthority) 
 		return ""
 	}
 	return fmt.Sprintf("These clients are denied under the names that the previous rule gives them: %s. If the new rule gives them "+
-		"other names, deny those too: conclave pki deny %s --identity NAME",
+		"other names, deny those too: conclave client-cert deny %s --identity NAME",
 		strings.Join(denied, ", "), next.GetName())
 }
 
@@ -291,7 +292,7 @@ func PkiTrusted(e *cli.Env) *cobra.Command {
 				return err
 			}
 			reply.Items = slices.DeleteFunc(reply.Items, func(a *vaultpb.ForeignAuthority) bool { return a.GetProvider() != nil }) // conclave provider list
-			WarnOfRules(e, reply.GetItems(), "conclave pki trust")
+			WarnOfRules(e, reply.GetItems(), "conclave client-cert trust")
 			return e.ShowItems(cli.Message(reply.ProtoReflect()), trustedTable)
 		}),
 	}

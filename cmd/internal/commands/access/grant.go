@@ -203,7 +203,8 @@ func grantsList(e *cli.Env) *cobra.Command {
 gives to the keys that you may see: in the table with the ID "label", and in JSON under "labels". Change that access with conclave key
 update. The filters --unused, --orphaned, --overdue and --in-review list only grants.
 
-The roles of administrators and auditors come with their certificates (see conclave pki list). conclave who-can shows all three sources.`
+The roles of administrators and auditors come with their certificates (see conclave client-cert list).
+conclave who-can shows all three sources.`
 	q := grantFilter(e, c)
 	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		all, err := impact.AllGrants(cmd.Context(), c, q)
@@ -292,14 +293,14 @@ func grantsRollback(e *cli.Env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: "rollback INDEX --reason TEXT", Short: "Roll the grants back to an index in their history", Args: cobra.ExactArgs(1),
-		Long: `Undo every change to the grants after INDEX. To list the changes, run conclave grants history. The rollback is a single new
+		Long: `Undo every change to the grants after INDEX. To list the changes, run conclave grant history. The rollback is a single new
 change, and needs the usual permissions and approvals. Grants for someone who has left are not restored.`,
 	}
 	q := grantFilter(e, c)
 	c.RunE = e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		index, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil {
-			return cli.BadArgument(fmt.Sprintf("%q is not an index", args[0]), "conclave grants history")
+			return cli.BadArgument(fmt.Sprintf("%q is not an index", args[0]), "conclave grant history")
 		}
 		req, words, err := undoing(cmd.Context(), c, q, index)
 		if err != nil {
@@ -438,7 +439,7 @@ func reviewCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "review", Short: "Run access reviews, in which a reviewer signs a decision on each grant"}
 	req := &vaultpb.StartReviewRequest{}
 	start := &cobra.Command{
-		Use: "start [PATH]", Short: "Start a review of the grants within a path (see grants list --in-review)", Args: cobra.MaximumNArgs(1),
+		Use: "start [PATH]", Short: "Start a review of the grants within a path (see grant list --in-review)", Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.Path, req.RequestId = strings.Join(args, ""), e.Flags.RequestID
 			return e.Show(c.StartReview(cmd.Context(), req))

@@ -15,7 +15,7 @@ import (
 const maxLabelled = 20_000
 
 // withLabels adds the access by the label users to a list of grants. In JSON it stays out of the items, because scripts pass their IDs to
-// grants remove and review confirm. The grants are listed even if the keys cannot be.
+// grant remove and review confirm. The grants are listed even if the keys cannot be.
 func withLabels(ctx context.Context, e *cli.Env, c *client.Client, q *vaultpb.ListGrantsRequest, grants cli.Object) cli.Object {
 	if e.Flags.Field != "" && !strings.HasPrefix(e.Flags.Field, "labels") {
 		return grants

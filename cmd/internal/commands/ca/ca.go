@@ -92,7 +92,7 @@ func caCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "ca", Short: "Issue certificates for servers, people, machines and code",
 		Long: "A certificate authority (CA) is a non-exportable key that signs only what its templates allow. See conclave help ca. To " +
-			"manage the certificates of the cluster's own clients, use conclave pki.",
+			"manage the certificates of the cluster's own clients, use conclave client-cert.",
 	}
 	template := &cobra.Command{Use: "template", Short: "Define what a CA may issue"}
 	template.AddCommand(templateSet(e), templateDelete(e))

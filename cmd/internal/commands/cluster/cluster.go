@@ -76,7 +76,7 @@ func sealCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			e.Say("the cluster is sealed; custodians open it with: conclave ceremony unseal --identity FILE")
+			e.Say("the cluster is sealed; custodians open it with: conclave unseal --identity FILE")
 			if !e.Structured() {
 				return nil
 			}
@@ -353,7 +353,7 @@ func tellTheft(ctx context.Context, e *cli.Env, c *client.Client, node string) {
 		"  - if it was unsealed when it was taken: the master key; and every key could be used there until the node was removed",
 		"They may also have obtained certificates that let another machine impersonate a node. " +
 			"The cluster replaces its CA automatically while it is unsealed.",
-		"Distribute the new CA certificate to every client, and remove the old one: conclave pki authority --out ca.crt",
+		"Distribute the new CA certificate to every client, and remove the old one: conclave client-cert authority --out ca.crt",
 		"The master key must be rotated, and so must every key that could be used (conclave key rotate NAME):",
 	} {
 		e.Say("%s", line)

@@ -14,7 +14,8 @@ import (
 // TestWhereThePresentAuthorityIs: the advice is one that works.
 func TestWhereThePresentAuthorityIs(t *testing.T) {
 	now := time.Now()
-	for left, want := range map[time.Duration]string{100 * cli.Day: "", 10 * cli.Day: "conclave pki authority --out FILE", -cli.Day: "DATA_DIR/ca.crt"} {
+	for left, want := range map[time.Duration]string{100 * cli.Day: "", 10 * cli.Day: "conclave client-cert authority --out FILE",
+		-cli.Day: "DATA_DIR/ca.crt"} {
 		if got := cli.AuthorityWarning(now.Add(left), now); (got == "") != (want == "") || !strings.HasSuffix(got, want) {
 			t.Errorf("%s before its end: %q, want %q", left, got, want)
 		}
@@ -47,8 +48,9 @@ func TestARuleThatLetsNobodyInIsNamed(t *testing.T) {
 	var said strings.Builder
 	e := &cli.Env{}
 	e.Deps.Stderr = &said
-	access.WarnOfRules(e, []*vaultpb.ForeignAuthority{{Name: "good"}, {Name: "prod", Outdated: true}}, "conclave pki trust")
-	if got := said.String(); !strings.HasPrefix(got, "warning: prod accepts no clients") || !strings.HasSuffix(got, "conclave pki trust\n") {
+	access.WarnOfRules(e, []*vaultpb.ForeignAuthority{{Name: "good"}, {Name: "prod", Outdated: true}}, "conclave client-cert trust")
+	if got := said.String(); !strings.HasPrefix(got, "warning: prod accepts no clients") ||
+		!strings.HasSuffix(got, "conclave client-cert trust\n") {
 		t.Errorf("it said %q", got)
 	}
 }

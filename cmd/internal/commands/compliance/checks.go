@@ -23,7 +23,7 @@ type check struct {
 const (
 	listKeys    = "conclave key list -o json"
 	listClasses = "conclave class list -o json"
-	listGrants  = "conclave grants list -o json"
+	listGrants  = "conclave grant list -o json"
 	listNodes   = "conclave node list -o json"
 	showStatus  = "conclave status -o json"
 	showMinutes = "conclave ceremony minutes --out minutes"
@@ -33,7 +33,7 @@ const (
 var (
 	ofKeys        = []string{listKeys}
 	ofClasses     = []string{listKeys, listClasses}
-	ofCredentials = []string{"conclave pki list -o json", "conclave token list -o json"}
+	ofCredentials = []string{"conclave client-cert list -o json", "conclave token list -o json"}
 	toCustodians  = []string{"conclave help custodians"}
 )
 
@@ -64,8 +64,8 @@ var checks = []check{
 		[]string{listKeys, listKeys + " --state destroyed,destroyed-compromised"}, "Bring back the node that owes its receipt. Wipe the disk of one that has left, and keep a record of that.",
 		[]string{"conclave help at-rest"}, keyErased},
 	{"approval", takes{"operation": oneOf(operations()...), "quorum": number}, `The operation "{operation}" needs approvals, at least {quorum}, and enough people can give them.`,
-		[]string{"conclave approval list -o json", listKeys}, "Make such a rule. Custodians approve, unless you name a group after the number.",
-		[]string{"conclave approval require {operation} {quorum}"}, approval},
+		[]string{"conclave request rules -o json", listKeys}, "Make such a rule. Custodians approve, unless you name a group after the number.",
+		[]string{"conclave request require {operation} {quorum}"}, approval},
 	{"second-factor", nil, "The class of every key demands a second factor of who changes or exports the key. Using or suspending it needs none.",
 		ofClasses, "Enrol the administrators' second factors and show yours, then give the key a class that demands one.",
 		[]string{"conclave factor enrol", "conclave factor verify", "conclave class create CLASS --from standard --mfa", moveKey}, secondFactor},
@@ -83,15 +83,17 @@ var checks = []check{
 		[]string{showStatus}, "Have these custodians hold a drill.", toCustodians, custodiansDrilled},
 
 	{"administrators", takes{"max": number}, "At most {max} names have a valid certificate or token of an administrator.",
-		ofCredentials, "Give people grants for what they need, and take the role away.", []string{`conclave pki revoke --role administrator --name NAME --reason "not needed"`}, administrators},
+		ofCredentials, "Give people grants for what they need, and take the role away.", []string{`conclave client-cert revoke --role ` +
+			`administrator --name NAME --reason "not needed"`}, administrators},
 	{"credential-life", takes{"max": period}, "No valid certificate or token of the cluster can last longer than {max}.",
 		ofCredentials, "Issue shorter ones, and revoke these.", []string{"conclave help certificates", "conclave help tokens"}, credentialLife},
 	{"grants-reviewed", takes{"max": period}, "Every grant was made or confirmed in the last {max}, and none is past its own date of review.",
 		[]string{listGrants, listKeys}, "Start a review, and confirm or revoke each grant.", []string{`conclave review start --reason "audit"`, "conclave review confirm GRANT"}, grantsReviewed},
 	{"grants-current", nil, "No grant is orphaned: for somebody without a valid credential, owned by such a one, or for no key.",
-		[]string{listGrants}, "Remove these grants.", []string{`conclave grants remove GRANT --reason "not needed"`}, grantsCurrent},
+		[]string{listGrants}, "Remove these grants.", []string{`conclave grant remove GRANT --reason "not needed"`}, grantsCurrent},
 	{"grants-narrow", nil, "No grant of an action on keys is on '*', and no name has grants on classes that together hold every key. How much a path holds is not judged.",
-		[]string{listGrants, listClasses}, "Grant the paths that are needed, and remove these grants.", []string{`conclave grants remove GRANT --reason "not needed"`}, grantsNarrow},
+		[]string{listGrants, listClasses}, "Grant the paths that are needed, and remove these grants.", []string{`conclave grant remove ` +
+			`GRANT --reason "not needed"`}, grantsNarrow},
 
 	{"node-hardware", nil, "Every node that uses keys says that its HSM has a hardware boundary.",
 		[]string{listNodes}, "Replace these nodes by nodes with a hardware HSM.", []string{"conclave help devices"}, nodeHardware},

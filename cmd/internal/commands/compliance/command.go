@@ -142,7 +142,8 @@ func ask(ctx context.Context, env *cli.Env, p *profile, f *facts) (signed, error
 	}
 	_, ca, cert, key := env.Credentials()
 	if cert == "" || env.HasToken() {
-		return signed{}, badArgument("a report is signed with the key of a certificate, so it cannot be made with a token or a login", "conclave pki issue --role auditor --name NAME")
+		return signed{}, badArgument("a report is signed with the key of a certificate, so it cannot be made with a token or a login",
+			"conclave client-cert issue --role auditor --name NAME")
 	}
 	c, err := env.Client()
 	if err != nil {

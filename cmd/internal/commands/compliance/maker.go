@@ -55,7 +55,7 @@ func issued(leaf []byte) (issue, error) {
 		return issue{}, errors.New("the event records no certificate")
 	}
 	if m == nil {
-		return issue{}, errors.New("release 0.1 issued it, and did not log its key; renew it first: conclave pki renew")
+		return issue{}, errors.New("release 0.1 issued it, and did not log its key; renew it first: conclave client-cert renew")
 	}
 	ends, err := time.Parse(time.RFC3339, m[3])
 	return issue{e, fsm.Role(m[1]), m[1] + "/" + m[2], m[4], ends}, err
@@ -80,7 +80,8 @@ func findMaker(ctx context.Context, c *client.Client, cert *x509.Certificate) (m
 		m.Who = event.who
 		return m, leaf, err
 	}
-	return m, 0, errors.New("the log on this node does not have it, or it has gone to the archive; a renewed certificate gets a new event: conclave pki renew")
+	return m, 0, errors.New("the log on this node does not have it, or it has gone to the archive; a renewed certificate gets a new " +
+		"event: conclave client-cert renew")
 }
 
 func readLeaf(ctx context.Context, c *client.Client, leaf uint64) ([]byte, error) {

@@ -99,7 +99,8 @@ func pkiRevoke(e *cli.Env) *cobra.Command {
 			dismissed := &vaultpb.AnalyseDismissalRequest{Role: req.GetRole(), Name: req.GetName(), Serial: req.GetSerial()}
 			left, err := incident.New(c, time.Now()).Dismissal(cmd.Context(), dismissed) // after it, because the revocation waits for nothing
 			if err != nil {
-				e.Say("warning: could not check for valid credentials that were created with the revoked one; see conclave pki list -o wide: %v",
+				e.Say("warning: could not check for valid credentials that were created with the revoked one; see conclave client-cert list -o "+
+					"wide: %v",
 					err)
 			}
 			if len(left.GetItems()) > 0 {
@@ -107,8 +108,9 @@ func pkiRevoke(e *cli.Env) *cobra.Command {
 				for _, one := range left.GetItems() {
 					e.Say("  %s", one.GetDescription())
 				}
-				e.Say("also revoke any that nobody recognises: conclave pki revoke --role ROLE --name NAME [--serial SERIAL]; the issuer of a " +
-					"certificate may have its private key, so the other holders should renew theirs: conclave pki renew --revoke-others")
+				e.Say("also revoke any that nobody recognises: conclave client-cert revoke --role ROLE --name NAME [--serial SERIAL]; the issuer " +
+					"of a " +
+					"certificate may have its private key, so the other holders should renew theirs: conclave client-cert renew --revoke-others")
 			}
 			if req.GetRole() == string(fsm.RoleAdministrator) {
 				e.Say("changes made by %s also stay in force. Look for users whom they allowed to use keys, for keys that they put back into "+
@@ -288,7 +290,7 @@ func tellOthers(e *cli.Env, cmd *cobra.Command, c *client.Client, made *vaultpb.
 	}
 	if others > 0 {
 		e.Say("%s has %d other valid certificates. If somebody may have a copy of one, use the new certificate to revoke them: "+
-			"conclave pki renew --revoke-others", made.GetName(), others)
+			"conclave client-cert renew --revoke-others", made.GetName(), others)
 	}
 }
 
@@ -360,10 +362,10 @@ func pkiAuthority(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "authority", Short: "Show the cluster's CA, or write its certificate to a file", Args: cobra.NoArgs,
 		Long: `Clients verify the nodes against the cluster's CA certificate (CONCLAVE_CACERT). After the CA is replaced, the old
-certificate keeps working until it expires. conclave pki renew fetches the new one automatically. For other clients, such as curl,
+certificate keeps working until it expires. conclave client-cert renew fetches the new one automatically. For other clients, such as curl,
 run:
 
-  conclave pki authority --out ca.crt`,
+  conclave client-cert authority --out ca.crt`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			reply, err := c.GetAuthority(cmd.Context(), &vaultpb.GetAuthorityRequest{})
 			if err != nil {
@@ -371,7 +373,7 @@ run:
 			}
 			if reply.GetOutlived() {
 				e.Say("warning: a stolen machine may have obtained certificates from this CA; the CA will be replaced when the cluster is " +
-					"unsealed (conclave ceremony unseal), so run this command again then")
+					"unsealed (conclave unseal), so run this command again then")
 			}
 			if out == cli.StandardStream {
 				return e.WriteOutput(out, CertificatePEM(reply.GetCertificate()))
@@ -407,7 +409,7 @@ func pkiReplaceAuthority(e *cli.Env) *cobra.Command {
 connection is closed, and clients that trust only the former CA keep working until its certificate expires.
 
 After a compromise, do not wait that long: an attacker who had an unsealed node may have obtained certificates from the former CA.
-Distribute the new CA certificate to every client: conclave pki authority --out ca.crt`,
+Distribute the new CA certificate to every client: conclave client-cert authority --out ca.crt`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			if !force {
 				if err := canVouch(cmd.Context(), c); err != nil {
@@ -421,7 +423,7 @@ Distribute the new CA certificate to every client: conclave pki authority --out 
 			}
 			if reply.GetVouched() == fsm.MaxVouched {
 				e.Say("warning: a client whose ca.crt is older than the last %d replacements can no longer verify the nodes; give it the new "+
-					"one: conclave pki authority --out ca.crt", fsm.MaxVouched)
+					"one: conclave client-cert authority --out ca.crt", fsm.MaxVouched)
 			}
 			return e.Print(authorityObject(reply))
 		}),

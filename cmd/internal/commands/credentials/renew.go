@@ -51,7 +51,7 @@ name except the new one, and the tokens that are bound to their keys. If you are
 
 To renew from cron:
 
-  conclave pki renew --if-within 30d`,
+  conclave client-cert renew --if-within 30d`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return renew(e, cmd, r) },
 	}
 	c.Flags().StringVar(&r.out, "out", "",
@@ -171,7 +171,7 @@ func refreshCA(e *cli.Env, text []byte) {
 	path := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
 	if err := cli.KeepCA(path, text); err != nil {
 		e.Say("warning: the cluster has a new CA, but %s could not be replaced: %v; write it elsewhere with: "+
-			"conclave pki authority --out FILE", path, err)
+			"conclave client-cert authority --out FILE", path, err)
 	}
 }
 

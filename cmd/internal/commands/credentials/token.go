@@ -181,7 +181,7 @@ func tokenRevoke(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a token permanently on every node", Args: cobra.ExactArgs(1),
 		Long: "When the command returns, no node accepts the token any more. To revoke all tokens and certificates of an identity: " +
-			"conclave pki revoke --role ROLE --name NAME",
+			"conclave client-cert revoke --role ROLE --name NAME",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 			if req.Id, err = tokenID(args[0]); err != nil {
 				return err

@@ -22,7 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// candidate writes a request as "conclave pki request" does.
+// candidate writes a request as "conclave client-cert request" does.
 func candidate(t *testing.T, name string) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -54,7 +54,7 @@ func appointCommand(env Env) *cobra.Command {
 		Short: "Appoint an administrator with the signatures of a threshold of custodians",
 		Long: "Use this command when no administrator is left, or none has a valid certificate. It also works on a sealed cluster. First, " +
 			"the new administrator runs:\n\n" +
-			"  conclave pki request --name NAME --out DIR\n\n" +
+			"  conclave client-cert request --name NAME --out DIR\n\n" +
 			"They send NAME.csr to the custodians and read them the key's SHA-256 from the output, for example by telephone. Each custodian " +
 			"then runs this command. The last run writes the certificate, NAME.crt, which the new administrator puts next to NAME.key.\n\n" +
 			"--sole revokes the certificates of all other administrators at the same time. Use it to remove an administrator who does " +

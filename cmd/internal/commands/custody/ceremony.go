@@ -109,7 +109,7 @@ func afterRoster(c *vaultpb.Ceremony, change custodian.RosterChange, identity st
 			custodian.RestartLimit(r.RestartWithin()))
 	}
 	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give the new ones their shares:\n\n  "+
-		"conclave ceremony unseal --identity %s\n", r.Version, custodian.NodeNames(r), r.Threshold, identity)
+		"conclave unseal --identity %s\n", r.Version, custodian.NodeNames(r), r.Threshold, identity)
 }
 
 func progress(env Env) custodian.Progress {

@@ -274,14 +274,14 @@ func TestUsageErrors(t *testing.T) {
 		"custodian new --name alice",
 		"custodian new --out x",
 		"custodian new --name a/b --out " + filepath.Join(t.TempDir(), "x"),
-		"ceremony genesis",
-		"ceremony genesis --threshold 2",
-		"ceremony genesis --custodian " + card,
-		"ceremony genesis --threshold 2 --custodian " + card,
-		"ceremony genesis --threshold 1 --custodian " + card,
-		"ceremony genesis --threshold 1 --custodian " + card + " --ttl -1s",
-		"ceremony genesis --threshold 1 --custodian " + card + ".absent",
-		"ceremony unseal",
+		"ceremony generate",
+		"ceremony generate --threshold 2",
+		"ceremony generate --custodian " + card,
+		"ceremony generate --threshold 2 --custodian " + card,
+		"ceremony generate --threshold 1 --custodian " + card,
+		"ceremony generate --threshold 1 --custodian " + card + " --ttl -1s",
+		"ceremony generate --threshold 1 --custodian " + card + ".absent",
+		"unseal",
 		"ceremony roster --admit n2",
 		"ceremony abort 123",
 	} {
@@ -306,7 +306,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 	if err := e.run("ceremony", "status"); status.Code(err) != codes.NotFound {
 		t.Errorf("before any ceremony: %v", err)
 	}
-	open := e.must(append([]string{"ceremony", "genesis", "--threshold", "2"}, cards...)...)
+	open := e.must(append([]string{"ceremony", "generate", "--threshold", "2"}, cards...)...)
 	if open["phase"] != "commit" || len(open["custodians"].([]any)) != 2 {
 		t.Errorf("%v", open)
 	}
@@ -333,7 +333,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 	if aborted["phase"] != "aborted" || aborted["reason"] != "rehearsal" {
 		t.Errorf("%v", aborted)
 	}
-	done := e.must(append(append([]string{"ceremony", "genesis", "--threshold", "2"}, cards...), identities...)...)
+	done := e.must(append(append([]string{"ceremony", "generate", "--threshold", "2"}, cards...), identities...)...)
 	if done["phase"] != "done" || done["master_generation"] != 1.0 {
 		t.Errorf("%v", done)
 	}
@@ -379,7 +379,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 	if s := e.must(append(admit, "--key", keys.RosterNode().Fingerprint().String())...); s["phase"] != "done" {
 		t.Errorf("%v", s)
 	}
-	says("Roster version 2 is in force, with the nodes n1, n2.", "conclave ceremony unseal --identity ")
+	says("Roster version 2 is in force, with the nodes n1, n2.", "conclave unseal --identity ")
 }
 
 func mustJSON(t *testing.T, v any) []byte {

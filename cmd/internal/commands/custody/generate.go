@@ -25,7 +25,7 @@ type genesisFlags struct {
 func genesisCommand(env Env) *cobra.Command {
 	var f genesisFlags
 	cmd := &cobra.Command{
-		Use: "generate [--threshold K --custodian CARD…] [--identity FILE…]", Aliases: []string{"genesis"},
+		Use:   "generate [--threshold K --custodian CARD…] [--identity FILE…]",
 		Short: "Generate the master key and give each custodian a share of it",
 		Long: "An administrator opens the ceremony with --threshold and --custodian. Then every custodian takes part with --identity, " +
 			"each on their own machine. The program adds randomness to the key, verifies the share, and stores it in the identity file.\n\n" +

@@ -131,12 +131,12 @@ func (c *checkup) clientCredentials() []Result {
 	}
 	if missing := c.caller.missing(); missing != "" {
 		return []Result{fail(name, missing+" not set, although some of the four variables are",
-			"export "+missing+"; conclave init and conclave pki issue print the values")}
+			"export "+missing+"; conclave init and conclave client-cert issue print the values")}
 	}
 	for _, path := range []string{c.caller.CA, c.caller.Cert, c.caller.Key} {
 		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // reading a pipe would wait for a writer
 			c.unusable = true
-			return []Result{fail(name, path+" is not a regular file", "name the file that conclave init or conclave pki issue wrote")}
+			return []Result{fail(name, path+" is not a regular file", "name the file that conclave init or conclave client-cert issue wrote")}
 		}
 	}
 	if c.caller.Token != nil { // only the cluster can say whether it is good
@@ -147,7 +147,7 @@ func (c *checkup) clientCredentials() []Result {
 
 func (c *checkup) clientAuthority() Result {
 	const name = "client CA"
-	advice := "export CONCLAVE_CACERT with the ca.crt of conclave init or conclave pki issue"
+	advice := "export CONCLAVE_CACERT with the ca.crt of conclave init or conclave client-cert issue"
 	text, err := textfile.ReadPEM(c.caller.CA)
 	if err != nil {
 		return fail(name, err.Error(), advice)
@@ -164,14 +164,14 @@ func (c *checkup) clientAuthority() Result {
 		return warn(name, c.caller.CA+" is the CA of a different cluster than this node's",
 			"if the credentials are meant for this node's cluster: "+advice)
 	case status == Warn:
-		return warn(name, c.caller.CA+": "+dates, "get the current one: conclave pki authority --out FILE")
+		return warn(name, c.caller.CA+": "+dates, "get the current one: conclave client-cert authority --out FILE")
 	}
 	return good(name, "%s, %s", c.caller.CA, dates)
 }
 
 func (c *checkup) clientCertificate() Result {
 	const name = "client certificate"
-	advice := "an administrator can issue a new one: conclave pki issue --role ROLE --name HOLDER --out DIR"
+	advice := "an administrator can issue a new one: conclave client-cert issue --role ROLE --name HOLDER --out DIR"
 	text, err := textfile.ReadPEM(c.caller.Cert)
 	if err != nil {
 		return fail(name, err.Error(), advice)
@@ -189,7 +189,7 @@ func (c *checkup) clientCertificate() Result {
 	if err != nil {
 		return fail(name, c.caller.Cert+": "+err.Error(), advice)
 	}
-	advice = fmt.Sprintf("an administrator can issue a new one: conclave pki issue --role %s --name %s --out DIR", id.Role, id.Name)
+	advice = fmt.Sprintf("an administrator can issue a new one: conclave client-cert issue --role %s --name %s --out DIR", id.Role, id.Name)
 	status, dates := validity(cert, c.now())
 	switch {
 	case status == Fail:
@@ -205,7 +205,7 @@ func (c *checkup) clientKey() Result {
 	path := c.caller.Key
 	info, err := os.Stat(path)
 	if err != nil {
-		return fail(name, err.Error(), "export CONCLAVE_KEY with the file that conclave pki issue wrote beside the certificate")
+		return fail(name, err.Error(), "export CONCLAVE_KEY with the file that conclave client-cert issue wrote beside the certificate")
 	}
 	if err := wholefile.CheckPrivate(path, info); err != nil {
 		return fail(name, err.Error()+"; anyone who reads it can act as this client",

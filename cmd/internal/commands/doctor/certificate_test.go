@@ -150,7 +150,7 @@ func TestClientCredentials(t *testing.T) {
 	ca, err := firstCertificate(cluster.CA())
 	must(t, err)
 	c.now = func() time.Time { return ca.NotAfter.Add(-time.Hour) }
-	is(t, c.clientAuthority(), Warn, "conclave pki authority")
+	is(t, c.clientAuthority(), Warn, "conclave client-cert authority")
 	c.now = time.Now
 
 	c.membership(t, nil, time.Now(), nil)

@@ -94,7 +94,7 @@ func (c *checkup) overview(name string, s *vaultpb.StatusReply) Result {
 	case s.GetRosterVersion() == 0:
 		return warn(name, found, "no key can be used before custodians generate the master key: conclave ceremony host")
 	case len(sealed) > 0:
-		return warn(name, found, "no key can be used there until custodians unseal: conclave ceremony unseal")
+		return warn(name, found, "no key can be used there until custodians unseal: conclave unseal")
 	case !slices.ContainsFunc(s.GetNodes(), serves):
 		return warn(name, found+", and no node uses keys", "see why in the standing of each node: conclave status")
 	}

@@ -160,7 +160,7 @@ func (r Reach) Ended(ctx context.Context, index uint64) {
 	people, n := map[fsm.Who]bool{}, 0
 	for _, c := range all {
 		if c.revoked && c.revokedAt == 0 {
-			r.Env.Say("this node's release does not report what a revocation reached; see conclave pki list and conclave token list")
+			r.Env.Say("this node's release does not report what a revocation reached; see conclave client-cert list and conclave token list")
 			return
 		}
 		if c.revoked && c.revokedAt == index && !c.expired {

@@ -49,7 +49,7 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 		holds[action] = slices.ContainsFunc(grants, func(g *vaultpb.Grant) bool { return fsm.Scope(g.GetPath()).Contains(fsm.Scope(o.folder)) })
 	}
 	if o.noFetch && holds[fsm.OpFetch] {
-		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: conclave grants list --who %[1]s", name)
+		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: conclave grant list --who %[1]s", name)
 	}
 	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
 	for _, action := range []fsm.Action{

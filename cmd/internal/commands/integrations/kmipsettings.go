@@ -126,7 +126,7 @@ Environment="CONCLAVE_ADDR=%s"
 Environment="CONCLAVE_CACERT=%s"
 Environment="CONCLAVE_CERT=%s"
 Environment="CONCLAVE_KEY=%s"
-ExecStart=conclave pki renew --if-within %s
+ExecStart=conclave client-cert renew --if-within %s
 `, strings.Join(s.api, ","), s.files.CA, s.files.Certificate, s.files.Key, within)
 	if p.renewed != nil {
 		text += "ExecStartPost=/bin/sh -c '" + p.renewed(s) + "'\n"

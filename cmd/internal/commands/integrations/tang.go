@@ -82,7 +82,7 @@ login, so the keys serve nothing else, and answer only the networks given here. 
 func createTang(ctx context.Context, c *client.Client, name, class string, networks []string) error {
 	if _, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name}); err == nil {
 		return kind.New(kind.AlreadyExists, "key "+name+" exists: names are never reused", map[string]string{
-			kind.MetaTry: "conclave tang get " + strings.TrimPrefix(name, fsm.TangKeys) + ", or another name",
+			kind.MetaTry: "conclave tang show " + strings.TrimPrefix(name, fsm.TangKeys) + ", or another name",
 		})
 	}
 	signer := &vaultpb.CreateKeyRequest{Name: name + fsm.TangSigner, Algorithm: string(hsm.ECDSAP256), Class: class, TangNetworks: networks}

@@ -318,7 +318,7 @@ func (f *controlFlags) apply(cmd *cobra.Command, class *vaultpb.Class) (err erro
 // maxClassFile is far more than a class needs.
 const maxClassFile = 64 << 10
 
-// classFile is a class as a file has it: what `class get -o yaml` prints, or the same in JSON. What the cluster says of a class by itself
+// classFile is a class as a file has it: what `class show -o yaml` prints, or the same in JSON. What the cluster says of a class by itself
 // (built_in, created_at, keys, index) is read over.
 type classFile struct {
 	Name       string
@@ -371,7 +371,7 @@ func readClass(e *cli.Env, path string) (*vaultpb.Class, error) {
 	return c, nil
 }
 
-// printedAsNull reports whether class get prints null for a field that is not set: the budget and the durations.
+// printedAsNull reports whether class show prints null for a field that is not set: the budget and the durations.
 func printedAsNull(field string) bool {
 	control := controls(&vaultpb.Class{Budget: &vaultpb.Budget{}}).Lookup(strings.ReplaceAll(field, "_", "-"))
 	return slices.Contains([]string{"budget", "period", "lease_duration"}, field) || control != nil && control.Value.Type() == "duration"
@@ -401,7 +401,7 @@ func setControl(control pflag.Value, text string) error {
 	return control.Set(text)
 }
 
-const classForm = "conclave class get standard -o yaml shows the format"
+const classForm = "conclave class show standard -o yaml shows the format"
 
 // parseApproval reads OPERATION:QUORUM or OPERATION:QUORUM:GROUP+GROUP, which :passkeys=N may follow.
 func parseApproval(text string) (*vaultpb.Approval, error) {

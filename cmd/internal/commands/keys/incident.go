@@ -152,7 +152,7 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	if err == nil && in.reason != "" { // also what an earlier run has ordered
 		err = in.await(ctx)
 	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
-		in.env.Say("warning: the latest change of %s is not yet in force on every node; conclave key get %[1]s shows when it is", name)
+		in.env.Say("warning: the latest change of %s is not yet in force on every node; conclave key show %[1]s shows when it is", name)
 	}
 	in.yours(ctx)
 	if record = record.With("steps", in.steps); len(in.twins.GetSamePrivateKey()) > 0 {
@@ -172,7 +172,7 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 // await waits until the steps are in force on every node, and notes that.
 func (in *response) await(ctx context.Context) error {
 	if err := awaitForce(ctx, in.client, in.key); err != nil {
-		in.env.Say("the steps have been taken: conclave key get %s shows when they are in force. Another run with --reason would record the "+
+		in.env.Say("the steps have been taken: conclave key show %s shows when they are in force. Another run with --reason would record the "+
 			"new version as compromised too", in.key.GetName())
 		return err
 	}

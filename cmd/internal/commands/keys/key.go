@@ -350,14 +350,13 @@ func keyBudget(e *cli.Env) *cobra.Command {
 		}
 		return e.Show(c.SetBudget(cmd.Context(), &vaultpb.SetBudgetRequest{Name: name, RequestId: e.Flags.RequestID, Limit: asked, None: none}))
 	})
-	c.Aliases = []string{"budget"}
 	c.Long = "Limit a key's operations, input bytes or both, per period or over the key's lifetime.\n\n" +
 		"Every use of the private or secret key counts (sign, encrypt, decrypt, mac, datakey); verifying does not. A use beyond the limit " +
 		"is refused with exit code 8. Periods of 24h begin at midnight UTC.\n\n" +
 		"Each node reserves some uses in advance, so that a call need not wait for other nodes. If a node is killed, its reservation counts " +
 		"as used. With --exact, the cluster counts every use before performing it: no uses are lost, but each one takes a round trip.\n\n" +
 		"The new limit replaces the previous one, and is in force on every node when the command returns. --none removes the limit. To see " +
-		"the approximate usage so far, run conclave key get NAME."
+		"the approximate usage so far, run conclave key show NAME."
 	f := c.Flags()
 	f.Uint64Var(&limit.Operations, "ops", 0, "maximum number of operations (default: unlimited)")
 	f.Uint64Var(&limit.Bytes, "bytes", 0, "maximum number of input bytes (default: unlimited)")

@@ -39,7 +39,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			return err
 		}
 		if cmd.Flags().Changed("if-revision") && req.GetRevision() == 0 {
-			return cli.BadArgument("no key has revision 0", "conclave key get "+name+" --field revision")
+			return cli.BadArgument("no key has revision 0", "conclave key show "+name+" --field revision")
 		}
 		if cmd.Flags().Changed("owner") {
 			req.Owner = &owner
@@ -71,7 +71,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	versionFlag(e, c, &req.Version, "key version whose dates to change; 0 means the primary version")
 	s.BoolVar(&req.NeverExportable, "never-exportable", false, "forbid all future exports of the key; this cannot be undone")
 	s.BoolVar(&decoy, "decoy", false, "raise an alert when anyone touches the key; --decoy=false removes the mark")
-	s.Uint64Var(&req.Revision, "if-revision", 0, "only if the key is still at this revision (key get shows it)")
+	s.Uint64Var(&req.Revision, "if-revision", 0, "only if the key is still at this revision (key show shows it)")
 	e.CompleteFlag(c, "add-user", cli.UserNames)
 	e.CompleteFlag(c, "remove-user", cli.UsersOfKey)
 	return c
@@ -89,9 +89,9 @@ func warnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) 
 		group := strings.HasPrefix(who, "@")
 		switch {
 		case strings.HasPrefix(a.GetThrough(), "administrator/"):
-			try = "conclave pki revoke --role administrator --name " + who
+			try = "conclave client-cert revoke --role administrator --name " + who
 		case strings.HasPrefix(a.GetThrough(), "grant "):
-			through, try = "by "+a.GetThrough(), "conclave grants remove "+strings.TrimPrefix(a.GetThrough(), "grant ")
+			through, try = "by "+a.GetThrough(), "conclave grant remove "+strings.TrimPrefix(a.GetThrough(), "grant ")
 		case strings.HasPrefix(a.GetThrough(), "@"):
 			try += ", with --add-user for the group members who should keep access"
 		}

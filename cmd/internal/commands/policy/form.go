@@ -145,7 +145,7 @@ func (f field) bad(n *yaml.Node, format string, args ...any) error { // any: as 
 
 func (f field) read(n *yaml.Node, m protoreflect.Message) error {
 	switch {
-	case n.ShortTag() == "!!null" && n.Value != "" && f.Message() != nil && !f.IsList(): // as class get prints what is not set
+	case n.ShortTag() == "!!null" && n.Value != "" && f.Message() != nil && !f.IsList(): // as class show prints what is not set
 		return nil
 	case !f.IsList():
 		value, err := f.value(n, func() protoreflect.Value { return m.NewField(f.FieldDescriptor) })

@@ -274,9 +274,9 @@ func TestAccessIsTheClustersAnswer(t *testing.T) {
 		grant bob decrypt pay --context tenant=a
 		grant dora operator,export pay --factor
 		deny fay rotate,decrypt pay/data
-		pki revoke --role user --name gus --reason left --yes`)
+		client-cert revoke --role user --name gus --reason left --yes`)
 	w.do("bob", "deny fay suspend pay/b\n deny dora sign pay/b/c\n sign pay/b ~/message\n sign pay/b ~/message")
-	w.do("", "approval require destroy 1")
+	w.do("", "request require destroy 1")
 	w.logged("pay/b", 2)
 
 	may, rank := map[[3]string]string{}, map[string]int{"no": 1, "sometimes": 2, "yes": 3}

@@ -22,7 +22,7 @@ func (f *guideFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Dir, "guide", "", "lead through all steps, and keep the files that people exchange in this `directory`")
 	cmd.Flags().StringVar(&f.Admin, "admin", "", "with --guide: `name` of the administrator to appoint, whose key is generated here")
 	cmd.Flags().StringVar(&f.AdminRequest, "admin-request", "",
-		"with --guide: `file` from conclave pki request, to appoint an administrator whose key is on another machine")
+		"with --guide: `file` from conclave client-cert request, to appoint an administrator whose key is on another machine")
 	listflag.Var(cmd.Flags(), &f.Nodes, "add-nodes", "with --guide: `names` of the nodes that are to join this one")
 	cmd.MarkFlagsMutuallyExclusive("admin", "admin-request")
 	cmd.MarkFlagsMutuallyExclusive("guide", "out")

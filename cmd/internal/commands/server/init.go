@@ -63,7 +63,7 @@ func InitCommand() *cobra.Command {
 			}
 			settings.announce(cmd, cfg)
 			_, _ = fmt.Fprintf(cmd.ErrOrStderr(),
-				"%s. The administrator's certificate expires on %s; renew it before then with: conclave pki renew\nStart the first node:\n  "+
+				"%s. The administrator's certificate expires on %s; renew it before then with: conclave client-cert renew\nStart the first node:\n  "+
 					"%s\nand talk to it:\n", done, files.Until.Format(time.RFC3339), settings.startCommand())
 			_, err = fmt.Fprint(cmd.OutOrStdout(), cli.Exports(cfg.API.Advertise, files.CA, files.Certificate, files.Key))
 			return err

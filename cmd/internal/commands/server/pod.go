@@ -89,7 +89,7 @@ func initToStream(cmd *cobra.Command, cfg config.Config, dev, again bool, admin 
 	if err == nil {
 		_, _ = fmt.Fprintf(cmd.ErrOrStderr(),
 			"The archive has ca.crt, %[1]s.crt and %[1]s.key. The certificate expires on %[2]s; renew it before then with: "+
-				"conclave pki renew\n", admin, until.Format(time.RFC3339))
+				"conclave client-cert renew\n", admin, until.Format(time.RFC3339))
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func Command(version string) *cobra.Command {
 		Short: "Run a node",
 		Long: "Run a node until it receives SIGINT or SIGTERM. SIGHUP is ignored. The node starts sealed, unless it is configured with " +
 			"seal: persistent. A sealed node replicates, votes and logs. It serves keys once it is unsealed: after a restart " +
-			"usually by another node, and otherwise by custodians with: conclave ceremony unseal",
+			"usually by another node, and otherwise by custodians with: conclave unseal",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := loadOwn(cmd, file)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
+	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // To returns a Progress that writes a line to w for each event.
@@ -66,6 +67,7 @@ func To(w io.Writer) recovery.Progress {
 
 func replayed(w io.Writer, e fsm.Event, taken fsm.Taken) {
 	what := fmt.Sprintf("%s of %s (%s, by %s)", e.Action, e.Subject, e.Time, e.Actor.Name())
+	taken.Why = spelling.Current(taken.Why)
 	switch {
 	case taken.Applied && e.Action == fsm.OpExport: // nothing leaves now
 		say(w, "recorded again: %s", what)
@@ -102,12 +104,12 @@ func Next(w io.Writer, begun *recovery.Begun) {
 	now, r := begun.State, begun.Request
 	say(w, "Epoch %d has begun on node %s. Next:", now.Cluster().Epoch, r.Node().ID)
 	say(w, "  conclave server --config FILE                       # here, as usual")
-	say(w, "  conclave ceremony unseal --identity FILE            # %d custodians", r.Roster().Threshold)
+	say(w, "  conclave unseal --identity FILE            # %d custodians", r.Roster().Threshold)
 	if now.AdministratorsUntil(now.Time()).IsZero() {
 		say(w, "  conclave ceremony appoint --request FILE            # custodians: an administrator")
 	}
 	if !r.Begin.Complete {
-		say(w, "  conclave pki revoke --role user --name NAME         # the administrator: repeat revocations that were lost")
+		say(w, "  conclave client-cert revoke --role user --name NAME         # the administrator: repeat revocations that were lost")
 	}
 	if now.Cluster().Hold != nil {
 		say(w, "  conclave key release                                # the administrator: keys that were not revoked")
