@@ -104,7 +104,7 @@ func TestTheLifeOfAKeyByREST(t *testing.T) {
 			t.Errorf("after %s it is %v", step.verb, got)
 		}
 	}
-	r.ok("PATCH", "/api/v1/keys/payments/eu", `{"description": "for refunds"}`)
+	r.ok("PATCH", "/api/v1/keys/payments/eu", "\ufeff"+`{"description": "for refunds"}`) // as a Windows editor saves it
 	if list := r.ok("GET", "/api/v1/keys?prefix=payments/&states=deactivated&page_size=5", "")["items"].([]any); len(list) != 1 || in(list[0].(map[string]any), "description") != "for refunds" {
 		t.Errorf("%v", list)
 	}

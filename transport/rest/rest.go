@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -98,6 +99,14 @@ func (m *compact) Marshal(v any) ([]byte, error) {
 	var out bytes.Buffer
 	err = json.Compact(&out, text)
 	return out.Bytes(), err
+}
+
+// NewDecoder implements runtime.Marshaler. It skips the byte order mark that Windows editors write, as RFC 8259 §8.1 allows.
+func (m *compact) NewDecoder(body io.Reader) runtime.Decoder {
+	const mark = "\xef\xbb\xbf"
+	start := make([]byte, len(mark))
+	n, _ := io.ReadFull(body, start) // the decoder meets the same error
+	return m.JSONPb.NewDecoder(io.MultiReader(bytes.NewReader(bytes.TrimPrefix(start[:n], []byte(mark))), body))
 }
 
 // named gives each request that may change or use something an id, unless it has one, and tells the client.

@@ -20,6 +20,9 @@ func TestRevokingAnExpiredCertificateSucceeds(t *testing.T) {
 	w := start(t).authorities()
 	others := w.expect(200, "", "owner", "PUT", "pki/servers/issue/web", `{"common_name": "a.example.com"}`)
 	w.expect(403, "", "user", "PUT", "pki/servers/revoke", fmt.Sprintf(`{"serial_number": %q}`, others["serial_number"]))
+	for _, malformed := range []string{"zz", "", "00"} {
+		w.expect(400, "serial_number", "user", "PUT", "pki/servers/revoke", fmt.Sprintf(`{"serial_number": %q}`, malformed))
+	}
 
 	web, _ := w.Node("n1").Control.State().Issuers().Of("pki/servers").Template("web")
 	w.Propose(fsm.Issue{Template: web.Revision, Issued: fsm.Issued{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -167,10 +168,18 @@ func (r authority) readCertificate(ctx context.Context) (any, error) {
 	return answer, err
 }
 
+var serialNumber = regexp.MustCompile(`^[0:-]*[1-9a-fA-F][0-9a-fA-F:-]*$`)
+
 func (r authority) revoke(ctx context.Context) (any, error) {
 	order := &vaultpb.RevokeIssuedRequest{RequestId: newID(), Name: r.name, Serial: r.text("serial_number"), Certificate: r.text("certificate"), Reason: "revoked by Vault's API"}
 	if err := r.strict(); err != nil {
 		return nil, err
+	}
+	// Checked here, because the cluster tells a caller who may revoke only their own certificates that any other one is forbidden.
+	if (order.GetSerial() == "") == (order.GetCertificate() == "") {
+		return nil, invalid("give either serial_number or certificate")
+	} else if order.GetSerial() != "" && !serialNumber.MatchString(order.GetSerial()) {
+		return nil, invalid("serial_number must be a positive number in hexadecimal, such as 3f:a0:12")
 	}
 	order.IgnoreExpired = true // after an error, the Vault Secrets Operator issues another certificate and restarts the pods again
 	reply, err := r.issuers.RevokeIssued(ctx, order)

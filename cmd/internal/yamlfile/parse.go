@@ -26,6 +26,12 @@ const maxExpanded = 64 << 20
 // longTagPrefix finds a %TAG directive whose prefix, which is copied into every value that uses it, is longer than any real one.
 var longTagPrefix = regexp.MustCompile(`%TAG[ \t]+\S+[ \t]+\S{128}`)
 
+// unquoted finds a value such as @group or *.example.com, and badStart matches what the parser, which has no typed errors, says of it.
+var (
+	unquoted = regexp.MustCompile(`(?m)^[^#\n]*?(?:[:-] +|[\[,] *)([@*][^\s,\]}]*)`)
+	badStart = regexp.MustCompile(`cannot start any token|expected alphabetic or numeric character|unknown anchor`)
+)
+
 // ErrDocuments is returned for a file with several YAML documents.
 var ErrDocuments = errors.New("the file has more than one document")
 
@@ -54,6 +60,9 @@ func Parse(file []byte) (*yaml.Node, error) {
 	var doc yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	if err := documents.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
+		if found := unquoted.FindSubmatch(text); found != nil && badStart.MatchString(err.Error()) {
+			err = fmt.Errorf("%w; a value that begins with @ or * needs quotes, as in %.80q", err, found[1])
+		}
 		return nil, err
 	}
 	if !errors.Is(documents.Decode(new(yaml.Node)), io.EOF) {
