@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -82,4 +83,27 @@ func TestBelowLevel3AnyLockdownOutdatesARequest(t *testing.T) {
 	b.approve(b.asks(destroyK), b.olga, b.omar)
 	b.must(fsm.StartLockdown{Selector: site("b"), Reason: "an incident"})
 	b.expect(fsm.CodeConflict, destroyK)
+}
+
+func TestLeavingALockdownIsNamed(t *testing.T) {
+	for _, level := range []uint32{2, 3} {
+		for selector, leave := range map[fsm.Selector]fsm.Command{
+			{Class: "root"}: fsm.SetKeyClass{Name: "root", Class: fsm.ClassStandard},
+			site("root"):    fsm.UpdateKey{Name: "root", RemoveLabels: []string{"site"}},
+		} {
+			b, _ := lockdownBoard(t, level)
+			b.must(fsm.StartLockdown{Selector: selector, Reason: "an incident"})
+			id := b.asks(leave)
+			why := b.m.State().Approvals().Request(id).Why
+			if b.approve(id, custodian("bo")); selector.Class != "" {
+				b.approve(id, b.olga, b.omar)
+			}
+			_, events := b.apply(leave)
+			for _, text := range []string{why, events[0].Detail} {
+				if strings.Contains(text, selector.String()) != (level == 3) {
+					t.Errorf("level %d, lockdown %s: %q", level, selector, text)
+				}
+			}
+		}
+	}
 }

@@ -188,13 +188,17 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 	}
 	if is.DecryptWhileSuspended && !was.DecryptWhileSuspended { // it ends a part of every lockdown and suspension
 		var ends []Approval
+		locked := false
 		for k := range keys {
 			if x.state.cluster.Lockdown(k) != nil {
-				ends = append(ends, x.state.Approvals().Rule(approveLift))
+				ends, locked = append(ends, x.state.Approvals().Rule(approveLift)), true
 			}
 			if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.status().resumable() }) {
 				ends = append(ends, x.state.Approvals().For(ActionResume.Deed(), &was)...)
 			}
+		}
+		if locked && x.probe != nil && x.state.FeatureLevel() >= namedLockdownLevel {
+			x.probe.Why = strings.TrimSuffix("keys under a lockdown could decrypt again; "+x.probe.Why, "; ")
 		}
 		if err := x.need("", ends...); err != nil {
 			return err
@@ -353,12 +357,13 @@ func (c SetKeyClass) apply(x *execution) error {
 	}
 	is.noteLeaving(x, was)
 	k.voidUses(x)
+	left := x.leftDetail(&k, &moved)
 	k.Class, x.state.cluster.Moved = is.Name, x.index
 	x.state.setKey(k)
 	x.result.KeyID = k.ID
 	x.emit(Event{
 		Subject: keySubject(k.Name), SubjectID: string(k.ID), Reason: c.Reason,
-		Detail: strings.TrimSpace("from=" + was.Name + " class=" + is.Name + " " + is.told(was)),
+		Detail: strings.TrimSpace("from="+was.Name+" class="+is.Name+" "+is.told(was)) + left,
 	})
 	return nil
 }

@@ -225,7 +225,36 @@ func (x *execution) keepLockdowns(was, is *Key) error {
 		if x.alone {
 			return refuse(CodeConflict, "key %s would leave a lockdown, and a restore repeats only what takes rights away", was.Name)
 		}
+		if left := x.lockdownsLeft(was, is); left != "" && x.probe != nil { // before any other cause, and also beside one
+			x.probe.Why = strings.TrimSuffix("the key would leave a lockdown ("+left+"); "+x.probe.Why, "; ")
+		}
 		return x.need("the key would leave a lockdown", x.state.Approvals().Rule(approveLift))
 	}
 	return nil
+}
+
+// namedLockdownLevel is the feature level from which a request and an event name the lockdowns that a key leaves.
+const namedLockdownLevel = 3
+
+// lockdownsLeft lists their selectors. It is empty if there are none, and below namedLockdownLevel.
+func (x *execution) lockdownsLeft(was, is *Key) string {
+	const shown = 3
+	var left []string
+	for _, l := range x.state.cluster.Lockdowns {
+		if x.state.FeatureLevel() >= namedLockdownLevel && x.state.cluster.locks(l.Selector, was) && !x.state.cluster.locks(l.Selector, is) {
+			left = append(left, clip(l.Selector.String()))
+		}
+	}
+	if len(left) > shown {
+		left = append(left[:shown], "…")
+	}
+	return strings.Join(left, ", ")
+}
+
+// leftDetail is the end of an event's detail for a change that takes a key out of lockdowns.
+func (x *execution) leftDetail(was, is *Key) string {
+	if left := x.lockdownsLeft(was, is); left != "" {
+		return fmt.Sprintf(" left_lockdown=%q", left)
+	}
+	return ""
 }

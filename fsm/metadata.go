@@ -220,7 +220,7 @@ func (c UpdateKey) apply(x *execution) error {
 	}
 	x.state.setKey(k)
 	x.result.KeyID = k.ID
-	e := Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Detail: strings.Join(told, " ")}
+	e := Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Detail: strings.Join(told, " ") + x.leftDetail(&old, &k)}
 	if c.LogValues {
 		e.Detail += editsDetail(editsBetween(&old, &k))
 	}
