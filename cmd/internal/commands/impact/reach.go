@@ -141,6 +141,12 @@ func namesOf(all []credential) (names []string) {
 	return names
 }
 
+// Holders lists the names of all who have a certificate, a token or a session that the cluster records.
+func (r Reach) Holders(ctx context.Context) ([]string, error) {
+	all, err := r.credentials(ctx)
+	return namesOf(all), err
+}
+
 // NearPeople adds near matches to the refusal of an unknown name.
 func (r Reach) NearPeople(ctx context.Context, refusal error, typed string) {
 	if kind.Of(refusal) != kind.NotFound {
@@ -239,9 +245,9 @@ func pathsOf(k *vaultpb.Key) []string {
 	return all
 }
 
-// Deny counts the keys and the people of a deny. It may be meant for what does not exist yet, so reaching nothing is a warning.
-func (r Reach) Deny(ctx context.Context, g *vaultpb.Grant) {
-	keys, path, query := 0, g.GetPath(), &vaultpb.ListKeysRequest{}
+// DeniedKeys counts the keys in the path of a deny. If there are none, or they cannot be listed, it warns and returns false.
+func (r Reach) DeniedKeys(ctx context.Context, path string) (keys int, reached bool) {
+	query := &vaultpb.ListKeysRequest{}
 	if class, is := fsm.Scope(path).Class(); is {
 		query.Classes = []string{class}
 	} else if fsm.Scope(path) != fsm.Everything {
@@ -252,11 +258,20 @@ func (r Reach) Deny(ctx context.Context, g *vaultpb.Grant) {
 			keys++
 		}
 	})) {
-		return
+		return 0, false
 	}
 	if keys == 0 && fsm.Scope(path) != fsm.Everything {
 		r.Env.Say("warning: NOTHING REACHED: you can see no key in %s; the deny applies to keys made there later", path)
 		r.NearKeys(ctx, path)
+		return 0, false
+	}
+	return keys, true
+}
+
+// Deny counts the keys and the people of a deny. It may be meant for what does not exist yet, so reaching nothing is a warning.
+func (r Reach) Deny(ctx context.Context, g *vaultpb.Grant) {
+	keys, reached := r.DeniedKeys(ctx, g.GetPath())
+	if !reached {
 		return
 	}
 	all, err := r.credentials(ctx)

@@ -34,9 +34,10 @@ type Applier struct {
 	DryRun, ChangeRights bool
 	Policy               *Policy // nil: the file has only keys
 
-	client  *client.Client
-	classes map[string]*vaultpb.Class // as they will be
-	grants  func() (*vaultpb.ListGrantsReply, error)
+	client    *client.Client
+	classes   map[string]*vaultpb.Class // as they will be
+	grants    func() (*vaultpb.ListGrantsReply, error)
+	lockdowns func() ([]*vaultpb.Lockdown, error)
 }
 
 // Policy is what the other sections of a file mean for its keys.
@@ -63,6 +64,8 @@ type step struct {
 	first     *keySpec     // the part of want that only restricts, until it is written; nil: there is none
 	unchecked bool         // its new class was not in the cluster when the plan was made
 	written   *vaultpb.Key // as write left it
+	locked    bool         // a lockdown covers it
+	err       error        // of its latest write
 }
 
 // Difference is one line of a plan.
@@ -109,6 +112,7 @@ func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	a.grants = sync.OnceValues(func() (*vaultpb.ListGrantsReply, error) {
 		return impact.AllGrants(ctx, a.client, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
 	})
+	a.lockdowns = sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, a.client) })
 	var users []string
 	steps := make([]*step, len(m.Keys))
 	for i, want := range m.Keys {
@@ -123,6 +127,9 @@ func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	}
 	err = a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultOpen, "", a.planKey(ctx, steps[i])) })
 	a.sayFailures(steps)
+	if err == nil && (a.Policy != nil || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
+		err = a.noteLockdowns()
+	}
 	for _, s := range steps {
 		if s.doubt != "" {
 			a.env.Say("warning: %s", s.doubt)
@@ -182,7 +189,7 @@ func (a *Applier) planKey(ctx context.Context, s *step) error {
 	case differs(have.Exportable, want.Exportable) && *want.Exportable:
 		return conflict("it is not exportable, and that cannot change: give the new key another name")
 	default:
-		s.Action, s.have = "update", &have
+		s.Action, s.have, s.locked = "update", &have, reply.GetKey().GetLockdown() != ""
 		if want.Labels != nil && have.Labels[transit.DerivedLabel] == "true" && want.Labels[transit.DerivedLabel] != "true" {
 			a.env.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
 		}
@@ -217,9 +224,12 @@ func (a *Applier) planKey(ctx context.Context, s *step) error {
 		return nil
 	case !differs(have.Class, want.Class):
 		s.first = s.restrictions(false)
-		return nil
+	default:
+		if err := a.planMove(ctx, s); err != nil {
+			return err
+		}
 	}
-	return a.planMove(ctx, s)
+	return a.planLockdowns(s, reply.GetKey())
 }
 
 // planMove plans the move of a key to another class.
@@ -429,7 +439,10 @@ func (a *Applier) write(ctx context.Context, s *step) (err error) {
 				return s.errByHand()
 			}
 		}
-		reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: a.Reason})
+		err = a.Send(ctx, func(reason string) (err error) {
+			reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: reason})
+			return err
+		})
 	}
 	if l := want.Limit; err == nil && differs(specOf(reply.GetKey()).Limit, l) {
 		limit := &vaultpb.UseLimit{Operations: l.Operations, Bytes: l.Bytes, Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 )
 
 // Plan has the changes that make a cluster's keys what a file says.
@@ -76,8 +77,7 @@ func (p *Plan) Classes() []string {
 // Restrict makes the changes that only take rights away. A second call repeats those that failed.
 func (p *Plan) Restrict(ctx context.Context) error {
 	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first == nil })
-	return p.applier.each(ctx, len(steps), func(i int) error {
-		s := steps[i]
+	return p.each(ctx, steps, func(s *step) error {
 		part := s.towards(*s.first)
 		if err := p.applier.write(ctx, part); err != nil {
 			return s.record(resultOpen, "", err)
@@ -91,6 +91,40 @@ func (p *Plan) Restrict(ctx context.Context) error {
 	})
 }
 
+// each counts a key that waits for approval as open. It says that approval is needed only if nothing else is wrong.
+func (p *Plan) each(ctx context.Context, steps []*step, do func(*step) error) error {
+	err := p.applier.each(ctx, len(steps), func(i int) error {
+		s := steps[i]
+		if s.err = do(s); kind.Of(s.err) == kind.NeedsApproval {
+			s.Result = resultOpen
+		}
+		return s.err
+	})
+	return p.worst(err)
+}
+
+func (p *Plan) worst(err error) error {
+	i := slices.IndexFunc(p.Steps, func(s *step) bool { return s.Result == resultFailed })
+	if i >= 0 && kind.Of(err) == kind.NeedsApproval {
+		return p.Steps[i].err
+	}
+	return err
+}
+
+// Awaits reports whether a key waits for approval.
+func (p *Plan) Awaits() bool {
+	return slices.ContainsFunc(p.Steps, func(s *step) bool { return kind.Of(s.err) == kind.NeedsApproval })
+}
+
+// HoldBack says why the keys that have no error of their own were not finished.
+func (p *Plan) HoldBack(why string) {
+	for _, s := range p.Steps {
+		if !s.finished() && s.err == nil {
+			s.Detail = strings.TrimPrefix(s.Detail+"; "+why, "; ")
+		}
+	}
+}
+
 // towards is the step from what the key is to another description.
 func (s *step) towards(want keySpec) *step {
 	part := &step{keyResult: s.keyResult, want: want, have: s.have, unchecked: s.unchecked}
@@ -101,8 +135,8 @@ func (s *step) towards(want keySpec) *step {
 // Finish makes the other changes, except to keys whose restrictions are not in force.
 func (p *Plan) Finish(ctx context.Context) error {
 	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first != nil || s.finished() })
-	return p.applier.each(ctx, len(steps), func(i int) error {
-		s, still := steps[i], steps[i].still
+	return p.each(ctx, steps, func(s *step) error {
+		still := s.still
 		err := p.applier.write(ctx, s)
 		if s.written = nil; s.still == nil {
 			s.still = still
@@ -117,7 +151,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 	if StopsAll(err) || ctx.Err() != nil {
 		return err
 	}
-	return cmp.Or(err, p.Finish(ctx))
+	return p.worst(cmp.Or(err, p.Finish(ctx)))
 }
 
 // StopsAll reports whether every further write would meet the same error.
@@ -125,7 +159,14 @@ func StopsAll(err error) bool { return stopsAll(err) }
 
 // SumUp says what became of the keys, and counts them together with other results. If err is not nil, it returns an error of the same kind.
 func (p *Plan) SumUp(others []string, err error, again string) error {
-	p.applier.sayFailures(p.Steps)
+	left := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.finished() || s.Detail == "" || stopsAll(s.err) })
+	for _, s := range left {
+		if p.applier.Policy != nil {
+			p.applier.env.Say("key %s: %s", s.Name, s.Detail)
+		} else if len(left) > 1 { // a single one is named by the command's error
+			p.applier.env.Say("%s: %s", s.Name, s.Detail)
+		}
+	}
 	var results []keyResult
 	for _, s := range p.Steps {
 		results = append(results, s.keyResult)

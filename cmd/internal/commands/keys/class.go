@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -185,6 +186,25 @@ func checkClass(e *cli.Env, cmd *cobra.Command, c *client.Client, q *vaultpb.Che
 		e.Say("lowering %s requires --reason", strings.Join(reply.GetLowered(), ", "))
 	}
 	return nil
+}
+
+// checkMove is checkClass for one key, which may also leave a lockdown.
+func checkMove(e *cli.Env, cmd *cobra.Command, c *client.Client, key, class string) error {
+	move := &vaultpb.ReplayUsesRequest_KeyClass{KeyClass: &vaultpb.SetKeyClassRequest{Name: key, Class: class}}
+	verdict := checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Key: key, Class: &vaultpb.Class{Name: class}},
+		&vaultpb.ReplayUsesRequest{Key: key, Change: move})
+	if verdict != nil && kind.Of(verdict) != kind.NeedsApproval {
+		return verdict
+	}
+	left, err := lockdownsLeftByMove(cmd.Context(), c, key, class)
+	if err != nil || len(left) == 0 {
+		return cmp.Or(verdict, err)
+	}
+	why := "the key would leave the lockdown " + strings.Join(left, ", ") + ", which needs approval"
+	if verdict != nil {
+		why += "; " + verdict.Error()
+	}
+	return kind.New(kind.NeedsApproval, why, nil)
 }
 
 func classDelete(e *cli.Env) *cobra.Command {

@@ -293,8 +293,7 @@ func keySetClass(e *cli.Env) *cobra.Command {
 		ValidArgsFunction: e.Completing(cli.KeyThenClass),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if dryRun {
-				return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}},
-					&vaultpb.ReplayUsesRequest{Key: args[0], Change: &vaultpb.ReplayUsesRequest_KeyClass{KeyClass: &vaultpb.SetKeyClassRequest{Name: args[0], Class: args[1]}}})
+				return checkMove(e, cmd, c, args[0], args[1])
 			}
 			req.Name, req.Class, req.RequestId = args[0], args[1], e.Flags.RequestID
 			reply, err := c.SetKeyClass(cmd.Context(), req)

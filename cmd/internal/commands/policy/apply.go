@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,8 +39,9 @@ func applyCommand(e *cli.Env) *cobra.Command {
 it widens. A change that needs approval opens a request, and the command exits with code 5. If you run it again, it makes only the
 remaining changes.
 
-It never destroys a key or lifts a lockdown, and does not change keys or sections that the file omits. conclave help bulk describes
-the format of keys, conclave help policy that of the other sections, and conclave export writes such a file.`,
+It never destroys a key, and does not change keys or sections that the file omits. A change that takes a key out of a lockdown is
+marked in the plan, and needs approval. conclave help bulk describes the format of keys, conclave help policy that of the other
+sections, and conclave export writes such a file.`,
 		Example: "  conclave apply -f policy.yaml --check\n  conclave apply -f policy.yaml --prune --yes --change-rights",
 		RunE:    e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error { return a.run(cmd.Context(), c) }),
 	}
@@ -139,9 +141,26 @@ func (p *planner) carryOut(ctx context.Context, shown []*change) (err error) {
 			p.env.Say("%s: %s", c, c.Detail)
 		}
 	}
-	again := "the same command again: it plans only what is left"
-	if kind.Of(err) == kind.NeedsApproval {
-		again = "conclave request list; after the approvals, the same command again"
+	for _, c := range slices.Backward(p.changes) { // the last hidden change finishes the keys
+		if c.hidden {
+			if c.err == nil && c.Detail != "" {
+				p.keys.HoldBack(c.Detail)
+			}
+			break
+		}
 	}
-	return p.keys.SumUp(results, err, again)
+	return p.keys.SumUp(results, err, p.nextStep(err))
+}
+
+func (p *planner) nextStep(err error) string {
+	const approvals = "conclave request list; after the approvals, the same command again"
+	switch {
+	case kind.Of(err) == kind.NeedsApproval:
+		return approvals
+	case keys.StopsAll(err) || kind.Of(err) == kind.BarrierPending || errors.Is(err, context.Canceled):
+		return "the same command again: it plans only what is left"
+	case p.keys.Awaits() || slices.ContainsFunc(p.changes, func(c *change) bool { return c.Request != "" }):
+		return "fix what failed, and see " + approvals
+	}
+	return "fix what failed, and run the same command again: it plans only what is left"
 }

@@ -41,9 +41,9 @@ func (p *planner) planApprovals(context.Context) error {
 		return err
 	}
 	require := func(rule *vaultpb.Approval) func(context.Context) error {
-		return func(ctx context.Context) error {
-			return errOf(p.client.RequireApproval(ctx, &vaultpb.RequireApprovalRequest{Rule: rule, Reason: p.Reason}))
-		}
+		return p.sends(func(ctx context.Context, reason string) error {
+			return errOf(p.client.RequireApproval(ctx, &vaultpb.RequireApprovalRequest{Rule: rule, Reason: reason}))
+		})
 	}
 	for _, want := range p.want.approvals {
 		operation := want.GetOperation()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
@@ -50,12 +51,23 @@ func (p *planner) planAuthorities(context.Context) error {
 		_, of := sectionOf(have)
 		managed := of == ofProvider && p.want.providers != nil || of == ofExternal && p.want.external != nil
 		if name := have.GetName(); managed && named(wanted, name) == nil {
-			p.extra(of, name, "trust", name, restricts, func(ctx context.Context) error {
+			c := p.extra(of, name, "trust", name, restricts, func(ctx context.Context) error {
 				return errOf(p.client.DistrustAuthority(ctx, &vaultpb.DistrustAuthorityRequest{Name: name, Reason: p.Reason}))
 			})
+			if c.Action != keep {
+				c.note("warning", "apply cannot undo this; to trust it again, you need "+returningCommand(of, name))
+			}
 		}
 	}
 	return nil
+}
+
+// returningCommand trusts a name again that was removed. A file cannot say that the issuer is still the same one.
+func returningCommand(of, name string) string {
+	if of == ofProvider {
+		return "conclave provider add " + name + " --returning"
+	}
+	return "conclave client-cert trust " + name + " --returning"
 }
 
 // trust treats any change as one that may widen, because the people whom two rules admit cannot be compared.
@@ -78,9 +90,14 @@ func (p *planner) trust(have, want *vaultpb.ForeignAuthority) error {
 	if err != nil {
 		return err
 	}
-	c := p.add(of, want.GetName(), action, e, func(ctx context.Context) error {
-		return errOf(p.client.TrustAuthority(ctx, &vaultpb.TrustAuthorityRequest{Authority: sent, Reason: p.Reason}))
-	}).compare(forms[section], have, want).provide(subject(ofAuthority, want.GetName()))
+	c := p.add(of, want.GetName(), action, e, p.sends(func(ctx context.Context, reason string) error {
+		_, err := p.client.TrustAuthority(ctx, &vaultpb.TrustAuthorityRequest{Authority: sent, Reason: reason})
+		if have == nil && kind.Of(err) == kind.AlreadyExists {
+			return kind.New(kind.AlreadyExists, "the name was used before, and grants and labels may still name its users: if the issuer "+
+				"is the same, run "+returningCommand(of, want.GetName())+" with its settings; otherwise choose another name", nil)
+		}
+		return err
+	})).compare(forms[section], have, want).provide(subject(ofAuthority, want.GetName()))
 	if have.GetOutdated() {
 		c.note("outdated", "it admits no one since the cluster was restored, and is set again")
 	}
@@ -128,20 +145,23 @@ func (p *planner) planDenials(have, want *vaultpb.ForeignAuthority) {
 			return pki.SerialOf(other.GetSerial()) == pki.SerialOf(d.GetSerial()) && (one == two || of == ofProvider && one.Alike(two))
 		})
 	}
-	deny := func(d *vaultpb.Denial, undo bool, reason string) (string, func(context.Context) error) {
-		req := &vaultpb.DenyForeignRequest{Name: name, Identity: d.GetIdentity(), Reason: reason, Undo: undo}
+	deny := func(d *vaultpb.Denial, undo bool, own string) (string, func(context.Context) error) {
+		req := &vaultpb.DenyForeignRequest{Name: name, Identity: d.GetIdentity(), Undo: undo}
 		if d.GetSerial() != "" {
 			req.Serial = "0x" + d.GetSerial()
 		}
-		return name + "/" + req.GetIdentity() + req.GetSerial(), func(ctx context.Context) error { return errOf(p.client.DenyForeign(ctx, req)) }
+		return name + "/" + req.GetIdentity() + req.GetSerial(), p.sends(func(ctx context.Context, reason string) error {
+			req.Reason = cmp.Or(own, reason)
+			return errOf(p.client.DenyForeign(ctx, req))
+		})
 	}
 	for _, d := range want.GetDenied() {
-		if who, write := deny(d, false, cmp.Or(d.GetReason(), p.Reason)); lacks(have, d) {
+		if who, write := deny(d, false, d.GetReason()); lacks(have, d) {
 			p.add(of, name, update, restricts, write).note("denied", "add "+who).need(subject(ofAuthority, name))
 		}
 	}
 	for _, d := range have.GetDenied() {
-		if who, write := deny(d, true, p.Reason); lacks(want, d) {
+		if who, write := deny(d, true, ""); lacks(want, d) {
 			what := fmt.Sprintf("the denial of %s (reason %q)", who, d.GetReason())
 			if c := p.extraDenial(of, name, "denied", what, who, write); c.Action != keep {
 				c.Action = update

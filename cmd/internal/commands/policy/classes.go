@@ -72,13 +72,15 @@ func (p *planner) updateClass(ctx context.Context, have, want *vaultpb.Class, ne
 		}
 		is, was := api.ClassOf(to), api.ClassOf(from)
 		lower := fsm.Lowered(is, was)
-		c := p.add(ofClass, name, update, effectOf(len(fsm.Lowered(was, is)) > 0, len(lower) > 0), func(ctx context.Context) error {
-			reply, err := p.client.UpdateClass(ctx, &vaultpb.UpdateClassRequest{Class: to, Revision: revision, Reason: p.Reason})
+		write := p.sends(func(ctx context.Context, reason string) error {
+			reply, err := p.client.UpdateClass(ctx, &vaultpb.UpdateClassRequest{Class: to, Revision: revision, Reason: reason})
 			if err == nil {
 				revision = reply.GetClass().GetRevision()
 			}
 			return err
-		}).compare(classForm, from, to).need(needs...).provide(subject(ofClass, name))
+		})
+		c := p.add(ofClass, name, update, effectOf(len(fsm.Lowered(was, is)) > 0, len(lower) > 0), write).
+			compare(classForm, from, to).need(needs...).provide(subject(ofClass, name))
 		for j, d := range c.Changes {
 			c.Changes[j].Widens = slices.Contains(lower, d.Field)
 		}

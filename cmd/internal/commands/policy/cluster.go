@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
@@ -23,6 +25,8 @@ type cluster struct {
 	issuers     func() ([]*vaultpb.Issuer, error)
 	lists       func() ([]*vaultpb.AddressList, error)
 	wallets     func() ([]*vaultpb.Wallet, error)
+	holders     func() ([]string, error) // of certificates and tokens
+	tryName     func(fsm.Who) error      // a dry run of a deny that names the identity
 }
 
 func newCluster(ctx context.Context, c *client.Client) cluster {
@@ -47,6 +51,12 @@ func newCluster(ctx context.Context, c *client.Client) cluster {
 			return reply.GetLists(), err
 		}),
 		wallets: sync.OnceValues(func() ([]*vaultpb.Wallet, error) { return readWallets(ctx, c) }),
+		holders: sync.OnceValues(func() ([]string, error) { return impact.Reach{Client: c}.Holders(ctx) }),
+		tryName: func(who fsm.Who) error {
+			deny := &vaultpb.Grant{Who: string(who), Deny: true, Actions: []string{string(fsm.OpSign)}, Path: string(fsm.Everything)}
+			trial := &vaultpb.ReplayUsesRequest_Grants{Grants: &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{deny}}}
+			return errOf(c.ReplayUses(ctx, &vaultpb.ReplayUsesRequest{Change: trial, Since: timestamppb.Now()}))
+		},
 	}
 }
 

@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -52,15 +55,15 @@ func kindOfRule(g *vaultpb.Grant) string {
 }
 
 func (p *planner) changeGrants(add []*vaultpb.Grant, remove ...string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		reply, err := p.client.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: add, Remove: remove, Reason: p.Reason})
+	return p.sends(func(ctx context.Context, reason string) error {
+		reply, err := p.client.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: add, Remove: remove, Reason: reason})
 		for _, g := range reply.GetItems() {
 			if g.GetOrphaned() != "" && !g.GetDeny() { // a deny comes before the keys that it is for
 				p.env.Say("warning: grant %s: %s", ruleText(g), g.GetOrphaned())
 			}
 		}
 		return err
-	}
+	})
 }
 
 func (p *planner) planRules(ctx context.Context) error {
@@ -93,9 +96,11 @@ func (p *planner) planRules(ctx context.Context) error {
 		delete(extra, have.GetId())
 		p.updateRule(have, want)
 	}
-	if err := cmp.Or(cli.OwnNames(ctx, p.client, people...), p.addRules(fresh)); err != nil {
+	pruned := slices.DeleteFunc(slices.Clone(all), func(g *vaultpb.Grant) bool { return !p.prune || g.GetDeny() || extra[g.GetId()] == nil })
+	if err := cmp.Or(cli.OwnNames(ctx, p.client, people...), p.addRules(fresh, pruned), p.warnOfGaps(fresh, pruned)); err != nil {
 		return err
 	}
+	p.warnOfEmptyPaths(ctx, fresh)
 	for _, g := range all {
 		if extra[g.GetId()] == nil {
 			continue
@@ -125,7 +130,7 @@ func (p *planner) updateRule(have, want *vaultpb.Grant) {
 
 // addRules adds each deny by itself, so that a wrong one stops no other. The grants of one identity or group go into one command, so
 // that approvers get one request for them. That command is the same in a later run, whatever else has been done by then.
-func (p *planner) addRules(fresh []*vaultpb.Grant) error {
+func (p *planner) addRules(fresh, pruned []*vaultpb.Grant) error {
 	batches, needsOf := map[string][]*vaultpb.Grant{}, map[*vaultpb.Grant][]string{}
 	for _, g := range fresh {
 		needs, err := p.needsOfRule(g)
@@ -146,14 +151,73 @@ func (p *planner) addRules(fresh []*vaultpb.Grant) error {
 			for ; n < len(rest) && size+proto.Size(rest[n]) <= maxBatch; n++ {
 				size += proto.Size(rest[n])
 			}
-			c := p.add(ofGrant, "to "+who, create, widens, p.changeGrants(rest[:n]))
+			c := p.add(ofGrant, "to "+who, create, neutral, p.changeGrants(rest[:n]))
 			for _, g := range rest[:n] {
-				c.note("rule", ruleText(g)).need(needsOf[g]...)
+				line := keys.Difference{Field: "rule", Change: ruleText(g), Rights: true}
+				if i := slices.IndexFunc(pruned, func(old *vaultpb.Grant) bool { return covers(ruleOf(old), ruleOf(g)) }); i >= 0 {
+					line.Change += " (narrows " + pruned[i].GetId() + ")"
+				} else {
+					c.Effect, line.Widens = widens, true
+				}
+				c.need(needsOf[g]...).Changes = append(c.Changes, line)
 			}
 			rest = rest[n:]
 		}
 	}
 	return nil
+}
+
+// covers reports whether a grant allows all that another does. It compares actions and hours only by their text.
+func covers(wide, narrow fsm.Rule) bool {
+	inNetworks := func(text string) bool {
+		inner, err := netip.ParsePrefix(text)
+		return err == nil && slices.ContainsFunc(wide.From, func(text string) bool {
+			outer, err := netip.ParsePrefix(text)
+			return err == nil && outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
+		})
+	}
+	return wide.Who == narrow.Who && wide.Scope.Contains(narrow.Scope) &&
+		every(narrow.Actions, func(action string) bool { return slices.Contains(wide.Actions, action) }) &&
+		every(wide.Context, func(pair fsm.Label) bool { return slices.Contains(narrow.Context, pair) }) &&
+		(!wide.Factor || narrow.Factor) && (wide.Hours == "" || wide.Hours == narrow.Hours) &&
+		(len(wide.From) == 0 || len(narrow.From) > 0 && every(narrow.From, inNetworks))
+}
+
+func every[T any](all []T, holds func(T) bool) bool {
+	return !slices.ContainsFunc(all, func(one T) bool { return !holds(one) })
+}
+
+// warnOfGaps names the grants that are removed before their replacements can be approved.
+func (p *planner) warnOfGaps(fresh, pruned []*vaultpb.Grant) error {
+	for _, old := range pruned {
+		if !slices.ContainsFunc(fresh, func(g *vaultpb.Grant) bool {
+			return !g.GetDeny() && ruleOf(g).Who == ruleOf(old).Who && ruleOf(g).Scope.Overlaps(ruleOf(old).Scope)
+		}) {
+			continue
+		}
+		rules, err := p.has.approvals()
+		if ruleFor(slices.Concat(rules, p.want.approvals), "grant") == nil {
+			return unlessDenied(err)
+		}
+		p.env.Say("warning: %s loses grant %s at once, and its replacement waits for approval; "+
+			"to avoid the gap, apply without --prune first", old.GetWho(), old.GetId())
+	}
+	return nil
+}
+
+// warnOfEmptyPaths names the paths of new denies that have no key, in the cluster or in the file. needsOfRule has checked the classes.
+func (p *planner) warnOfEmptyPaths(ctx context.Context, fresh []*vaultpb.Grant) {
+	seen := names{string(fsm.Everything): true}
+	for _, g := range fresh {
+		scope := fsm.Scope(g.GetPath())
+		if _, byClass := scope.Class(); !g.GetDeny() || byClass || seen[g.GetPath()] {
+			continue
+		}
+		seen[g.GetPath()] = true
+		if !slices.ContainsFunc(p.want.keys, func(k keys.Spec) bool { return scope.Contains(fsm.Scope(k.Name)) }) {
+			impact.Reach{Env: p.env, Client: p.client}.DeniedKeys(ctx, g.GetPath())
+		}
+	}
 }
 
 func (p *planner) needsOfRule(g *vaultpb.Grant) ([]string, error) {

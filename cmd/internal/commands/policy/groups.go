@@ -9,10 +9,11 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// needsOf returns the groups and authorities that a change depends on. It refuses those that neither the cluster nor the file has.
+// needsOf returns the groups and authorities that a change depends on. It refuses names that neither the cluster nor the file has.
 func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ error) {
 	groups = slices.Clone(groups)
 	for _, text := range people {
@@ -27,6 +28,8 @@ func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ 
 			needs = append(needs, subject(ofAuthority, name))
 		} else if who.IsGroup() {
 			groups = append(groups, string(who[1:]))
+		} else if err := p.checkName(who); err != nil {
+			return nil, err
 		}
 	}
 	for _, name := range groups {
@@ -39,6 +42,23 @@ func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ 
 		needs = append(needs, subject(ofGroup, name))
 	}
 	return needs, nil
+}
+
+// checkName refuses an identity that the cluster has never had. The cluster forgets expired credentials but not their names, so only a
+// trial can tell. Any other refusal of the trial says nothing about the name.
+func (p *planner) checkName(who fsm.Who) error {
+	if p.checked[string(who)] {
+		return nil
+	}
+	p.checked[string(who)] = true
+	holders, err := p.has.holders()
+	if err != nil || slices.Contains(holders, string(who)) {
+		return unlessDenied(err)
+	}
+	if err := p.has.tryName(who); kind.Of(err) == kind.NotFound {
+		return kind.New(kind.NotFound, err.Error(), map[string]string{kind.MetaTry: "conclave client-cert list, and conclave token list"})
+	}
+	return nil
 }
 
 // standing says which groups give their members something, and which are denied something.
@@ -94,8 +114,10 @@ func (p *planner) planGroups(ctx context.Context) error {
 }
 
 func (p *planner) changeGroup(req *vaultpb.ChangeGroupRequest) func(context.Context) error {
-	req.Reason = p.Reason
-	return func(ctx context.Context) error { return errOf(p.client.ChangeGroup(ctx, req)) }
+	return p.sends(func(ctx context.Context, reason string) error {
+		req.Reason = reason
+		return errOf(p.client.ChangeGroup(ctx, req))
+	})
 }
 
 // addMembers has no effect on a group that nothing names yet. The grants and rules that will name it have their own lines.
@@ -129,7 +151,10 @@ func (p *planner) removeMembers(s standing, have groupSpec, want *groupSpec) {
 	write, what := p.changeGroup(&vaultpb.ChangeGroupRequest{Name: have.Name, Remove: leave}), strings.Join(leave, ", ")
 	var c *change
 	if s.denied[have.Name] { // whoever leaves it escapes the deny
-		c = p.extraDenial(ofGroup, have.Name, "members", "the deny of "+what, "@"+have.Name, write)
+		c = p.extraDenial(ofGroup, have.Name, "members", what+" (a deny names this group)", "@"+have.Name, write)
+		if c.Action != keep {
+			c.Changes[0].Change = "remove " + what + ", to whom the group's denies then no longer apply"
+		}
 		if c.Action != keep && s.gives[have.Name] {
 			c.Effect = mixed
 		}

@@ -44,13 +44,14 @@ type planner struct {
 	changes []*change
 	keys    *keys.Plan
 	classes map[string]*vaultpb.Class // that the plan creates or changes
+	checked names                     // the identities that checkName has looked up
 	lifted  map[string]bool           // the values of --lift that the plan has used
 }
 
 // plan has the sections in the order in which their changes are made within a stage. Approval rules come last, so that a weaker rule does
 // not apply to the other changes of the same file.
 func (p *planner) plan(ctx context.Context) error {
-	p.classes, p.lifted = map[string]*vaultpb.Class{}, map[string]bool{}
+	p.classes, p.lifted, p.checked = map[string]*vaultpb.Class{}, map[string]bool{}, names{}
 	for _, section := range []func(context.Context) error{
 		p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys, p.planTemplates, p.planWallets, p.planRules,
 		p.pruneLists, p.pruneClasses, p.planApprovals,
@@ -95,7 +96,7 @@ func (p *planner) lifts(id string) bool {
 }
 
 func (p *planner) kept(of, name, field, what, flag string) *change {
-	c := p.add(of, name, keep, neutral, nil).note(field, fmt.Sprintf("%s is not in the file, and stays without %s", what, flag))
+	c := p.add(of, name, keep, neutral, nil).note(field, fmt.Sprintf("the file lacks %s; kept without %s", what, flag))
 	c.Result = keys.Skipped
 	return c
 }
@@ -123,6 +124,13 @@ func subjects(of string, names []string) (all []string) {
 // byHand plans something that apply cannot create. It fails when its turn comes, and holds back only what needs it.
 func (p *planner) byHand(of, name string, why error) {
 	p.add(of, name, create, neutral, func(context.Context) error { return why }).note("by hand", why.Error()).provide(subject(of, name))
+}
+
+// sends returns a write that may need approval, which continues the caller's earlier request for it.
+func (p *planner) sends(write func(ctx context.Context, reason string) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		return p.Send(ctx, func(reason string) error { return write(ctx, reason) })
+	}
 }
 
 // errOf drops the reply of a call.

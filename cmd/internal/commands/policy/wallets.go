@@ -30,7 +30,10 @@ func (p *planner) planLists(ctx context.Context) error {
 			return fmt.Errorf("address list %s: %w", want.Name, err)
 		}
 		name, denies := want.Name, want.Kind == wallets.DenyList
-		adding, removing := l.Loosen, l.Tighten
+		loosen := func(ctx context.Context, addresses []string) error {
+			return p.Send(ctx, func(reason string) error { return l.Loosen(ctx, addresses, reason) })
+		}
+		adding, removing := loosen, l.Tighten
 		if denies {
 			adding, removing = removing, adding
 		}
@@ -142,12 +145,12 @@ func (p *planner) setRules(have *vaultpb.Wallet, want *vaultpb.SetWalletRulesReq
 			lists = append(lists, l.AllowLists...)
 		}
 	}
-	want.Reason = p.Reason
 	why := is.Loosens(&was, chain)
 	e := effectOf(why == "" || was.Loosens(&is, chain) != "", why != "")
-	c := p.add(ofWallet, have.GetName(), update, e, func(ctx context.Context) error {
+	c := p.add(ofWallet, have.GetName(), update, e, p.sends(func(ctx context.Context, reason string) error {
+		want.Reason = reason
 		return errOf(p.client.SetWalletRules(ctx, want))
-	}).need(needs...).need(subjects(ofList, lists)...).provide(subject(ofWallet, have.GetName()), subject(ofApprovers, was.Approvers.Group))
+	})).need(needs...).need(subjects(ofList, lists)...).provide(subject(ofWallet, have.GetName()), subject(ofApprovers, was.Approvers.Group))
 	for _, line := range lines {
 		c.note("rules", line).Changes[len(c.Changes)-1].Widens = false
 	}

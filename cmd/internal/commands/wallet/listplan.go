@@ -49,6 +49,8 @@ func (p *ListPlan) Tighten(ctx context.Context, addresses []string) error {
 }
 
 // Loosen does the opposite of Tighten, which needs the approvers of the wallets that use the list.
-func (p *ListPlan) Loosen(ctx context.Context, addresses []string) error {
-	return p.change.loosen(ctx, addresses)
+func (p *ListPlan) Loosen(ctx context.Context, addresses []string, reason string) error {
+	change := p.change
+	change.Reason = reason
+	return change.loosen(ctx, addresses)
 }
