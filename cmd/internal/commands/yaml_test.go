@@ -22,6 +22,16 @@ func same(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: same [-shape] ARG…")
 	}
+	// Once a minute the leader adds an anchor of the usage logs to the lifecycle log, which may fall between the two runs.
+	if difference(ts, shape, args) == "" {
+		return
+	}
+	if diff := difference(ts, shape, args); diff != "" {
+		ts.Fatalf("%s", diff)
+	}
+}
+
+func difference(ts *testscript.TestScript, shape bool, args []string) string {
 	var lines [2][]string
 	var codes [2]string
 	for i, format := range []string{"json", "yaml"} {
@@ -46,8 +56,9 @@ func same(ts *testscript.TestScript, neg bool, args []string) {
 		}
 	}
 	if diff := cmp.Diff(lines[0], lines[1]); diff != "" || codes[0] != codes[1] {
-		ts.Fatalf("json (-) and yaml (+) differ, %s, %s:\n%s", codes[0], codes[1], diff)
+		return fmt.Sprintf("json (-) and yaml (+) differ, %s, %s:\n%s", codes[0], codes[1], diff)
 	}
+	return ""
 }
 
 // jsonLines is a document as a flat list of what is where; numbers keep their digits.
