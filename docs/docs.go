@@ -31,7 +31,7 @@ var Contents = []Section{
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
-		"wallet-rules", "protocols", "vault-parameters", "log-formats",
+		"policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats",
 	}},
 	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }

@@ -44,7 +44,7 @@ func TestPolicyPage(t *testing.T) {
 	example, _, _ = strings.Cut(example, "```")
 	env, path, page := policyCluster(t), policyFile(t, example), manualtest.Open(t, "access.md#policy")
 	for page.Peek() != "" {
-		succeeds(t, env, page.Args("", "policy.yaml", path)...)
+		succeeds(t, env, page.Args("", "policy.yaml", path, "shop/", t.TempDir())...)
 	}
 }
 
