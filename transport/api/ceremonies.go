@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
@@ -181,14 +180,9 @@ func (s ceremoniesServer) GetMinutes(ctx context.Context, r *vaultpb.GetMinutesR
 }
 
 // GetRosters implements vaultpb.CeremoniesServer.
-func (s ceremoniesServer) GetRosters(ctx context.Context, q *vaultpb.GetRostersRequest) (*vaultpb.GetRostersReply, error) {
+func (s ceremoniesServer) GetRosters(ctx context.Context, _ *vaultpb.GetRostersRequest) (*vaultpb.GetRostersReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.GetRostersReply, error) {
 		r, err := s.vault.Seal.Rosters(ctx, c)
-		// A custodian's program makes this call before it opens a share, so it is the only chance to explain why the share would not open.
-		if err == nil && r.Master.PostQuantum() && c.ID.Role() == fsm.RoleCustodian && !q.GetPostQuantum() {
-			return nil, kind.New(kind.Unsupported, "the master key is post-quantum, and your conclave program is too old for its shares: "+
-				"upgrade to release 0.4 or later, and run the same command again. Your identity file is not the cause", nil)
-		}
 		return mastersToPB(r), err
 	})
 }

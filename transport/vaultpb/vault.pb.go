@@ -27983,9 +27983,7 @@ func (x *OfferCardReply) GetIndex() uint64 {
 }
 
 type GetRostersRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The caller's program can open post-quantum shares. Under a post-quantum master key, a custodian who leaves this out is told to upgrade.
-	PostQuantum   bool `protobuf:"varint,1,opt,name=post_quantum,json=postQuantum,proto3" json:"post_quantum,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -28018,13 +28016,6 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
-}
-
-func (x *GetRostersRequest) GetPostQuantum() bool {
-	if x != nil {
-		return x.PostQuantum
-	}
-	return false
 }
 
 type GetRostersReply struct {
@@ -31180,9 +31171,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12\x16\n" +
 	"\x06seated\x18\x02 \x01(\bR\x06seated\x12\x16\n" +
 	"\x06closed\x18\x03 \x01(\bR\x06closed\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"6\n" +
-	"\x11GetRostersRequest\x12!\n" +
-	"\fpost_quantum\x18\x01 \x01(\bR\vpostQuantum\"\xa6\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x13\n" +
+	"\x11GetRostersRequest\"\xa6\x02\n" +
 	"\x0fGetRostersReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x123\n" +

@@ -423,7 +423,7 @@ func (f *changeFlow) afterwards(ctx context.Context, out *Changed) error {
 // watch says how far the rewrapping is, until it has ended.
 func (f *changeFlow) watch(ctx context.Context, out *Changed) error {
 	for told := ""; ; {
-		reply, err := persist(ctx, f.talk, f.api.GetRosters, rostersRequest())
+		reply, err := persist(ctx, f.talk, f.api.GetRosters, &vaultpb.GetRostersRequest{})
 		if err != nil {
 			return fmt.Errorf("reading the rotation's progress: %w", err)
 		}

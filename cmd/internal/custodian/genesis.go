@@ -450,7 +450,7 @@ func (g *dealing) finish(ctx context.Context, c fsm.Ceremony) error {
 // chain reads the rosters; a node that has not applied the last entry yet is asked again.
 func (g *dealing) chain(ctx context.Context) ([]fsm.Roster, error) {
 	for {
-		reply, err := persist(ctx, g.talk, g.api.GetRosters, rostersRequest())
+		reply, err := persist(ctx, g.talk, g.api.GetRosters, &vaultpb.GetRostersRequest{})
 		if err != nil {
 			return nil, fmt.Errorf("reading the rosters: %w", err)
 		}

@@ -12,11 +12,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// rostersRequest tells the node that this program opens post-quantum shares.
-func rostersRequest() *vaultpb.GetRostersRequest {
-	return &vaultpb.GetRostersRequest{PostQuantum: true}
-}
-
 // hybridKeys are the nodes' ML-KEM keys as the called node shows them. ceremony.NodeKey verifies each before it is used.
 type hybridKeys []*vaultpb.HybridKey
 
@@ -58,7 +53,7 @@ func (g *dealing) dealerKey(ctx context.Context, c fsm.Ceremony) ([]byte, error)
 	if err != nil || !c.Hybrid() {
 		return dealer.ExchangeKey, err
 	}
-	reply, err := persist(ctx, g.talk, g.api.GetRosters, rostersRequest())
+	reply, err := persist(ctx, g.talk, g.api.GetRosters, &vaultpb.GetRostersRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("reading the nodes' keys: %w", err)
 	}

@@ -276,7 +276,7 @@ func verifyChain(chain []fsm.Roster) error {
 
 // readStanding reads and verifies the chain, and that the holders know it and are in its last roster.
 func readStanding(ctx context.Context, t talk, holders ...*Holder) (standing, error) {
-	reply, err := persist(ctx, t, t.api.GetRosters, rostersRequest())
+	reply, err := persist(ctx, t, t.api.GetRosters, &vaultpb.GetRostersRequest{})
 	if err != nil {
 		return standing{}, fmt.Errorf("reading the rosters: %w", err)
 	}

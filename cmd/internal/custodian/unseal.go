@@ -328,7 +328,7 @@ func ExplainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Prog
 	}
 	asking, cancel := context.WithTimeout(ctx, silenceTime)
 	defer cancel()
-	if _, err := vaultpb.NewCeremoniesClient(conn).GetRosters(asking, rostersRequest()); !transient(ctx, err) {
+	if _, err := vaultpb.NewCeremoniesClient(conn).GetRosters(asking, &vaultpb.GetRostersRequest{}); !transient(ctx, err) {
 		return
 	}
 	asking, cancel = context.WithTimeout(ctx, 2*silenceTime)

@@ -7,21 +7,16 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
-func TestAnOldProgramIsToldToUpgrade(t *testing.T) {
+// Programs of earlier releases read the rosters also for commands that open no share.
+func TestCustodiansReadTheRostersOfAPostQuantumMaster(t *testing.T) {
 	c, p, _ := replacing(t, false)
-	for _, h := range []*custodian.Holder{p.holders[0], p.holders[3]} { // a custodian and a newcomer
-		_, err := c.as(t, h).GetRosters(within(t), &vaultpb.GetRostersRequest{})
-		if kind.Of(err) != kind.Unsupported || !strings.Contains(err.Error(), "upgrade") {
-			t.Errorf("%s: %v", h.Name(), err)
-		}
-	}
-	if _, err := c.api.GetRosters(within(t), &vaultpb.GetRostersRequest{}); err != nil {
-		t.Errorf("an administrator opens no share: %v", err)
+	reply, err := c.as(t, p.holders[0]).GetRosters(within(t), &vaultpb.GetRostersRequest{})
+	if err != nil || !reply.GetMaster().GetPostQuantum() {
+		t.Errorf("%v, %v", reply.GetMaster(), err)
 	}
 }
 
