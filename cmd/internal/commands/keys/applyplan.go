@@ -51,7 +51,8 @@ func (p *Plan) Describe() (diff, summary string, rights bool) {
 		if s.have == nil {
 			mark, created = "+", created+1
 		}
-		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights }) {
+		// With a file of release 0.3's form, leaving a lockdown needs its approval, but no flag that it did not need then.
+		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights && (d.Field != "lockdown" || p.applier.Policy != nil) }) {
 			others++
 		}
 		fmt.Fprintf(&b, "%s %s\n", mark, s.Name)
