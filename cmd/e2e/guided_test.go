@@ -98,7 +98,7 @@ func (o *sitter) hears(words, from string) {
 	}
 }
 
-var questionStart = regexp.MustCompile(`(?m)^(Cluster |dora is to be|You sign)`)
+var questionStart = regexp.MustCompile(`(?m)^(Cluster |dora is to be|You are about to sign)`)
 
 func (o *sitter) agrees() {
 	o.t.Helper()

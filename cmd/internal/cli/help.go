@@ -28,6 +28,14 @@ var groups = []struct{ title, commands string }{
 	{"On a node's machine", "dev init join server health doctor hsm log-key recover restore migrate"},
 }
 
+// StatusCommands ends the help of each of the four commands that it compares.
+const StatusCommands = `Which command to use:
+
+  status  the state of the cluster and of each node
+  alerts  what needs attention now, and what to do about it
+  health  whether the node on this machine is up; needs no credential
+  doctor  whether this machine and the cluster are set up well`
+
 // addHelp gives every command a help that fits the terminal.
 func (e *Env) addHelp(root *cobra.Command) {
 	wide := columns(e.Deps.Stdout)

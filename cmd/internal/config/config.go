@@ -29,7 +29,7 @@ import (
 type Config struct {
 	// Node is the node's permanent name in the cluster. Required.
 	Node string `yaml:"node"`
-	// Datacenter names the failure domain: nodes with the same value may be lost together. A change takes effect at feature level 3.
+	// Datacenter names the failure domain: nodes with the same value may be lost together.
 	// Default: dc1.
 	Datacenter string `yaml:"datacenter"`
 	// PreferLeader makes this node, or another with the same setting, the leader whenever possible.

@@ -88,7 +88,8 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 		if undone := rotationUndone(who, r.Roster(), later.Dealing); undone != "" {
 			say.sayf("%s", undone)
 		} else if later.Dealing != r.Roster().Dealing {
-			say.sayf("Warning: new shares were dealt since. This restores the old shares of %s, and their master key. Repeat the change "+
+			say.sayf("Warning: new shares were dealt after this data was saved. The request restores the old shares of %s, and their master "+
+				"key. Repeat the change "+
 				"immediately afterwards: conclave ceremony change-custodians, or rotate-master.", CustodianNames(r.Roster()))
 		}
 		stood := slices.ContainsFunc(r.Known(), func(known fsm.Roster) bool {
@@ -105,12 +106,12 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 	}
 	switch {
 	case len(k.GivenUp) == 0 && len(given) > 0:
-		if err := k.question("Are these nodes permanently off, as you know from people and not from "+
-			"this file: %s?", strings.Join(given, ", ")); err != nil {
+		if err := k.question("Has a person, and not only this file, told you that these nodes are permanently off: %s?",
+			strings.Join(given, ", ")); err != nil {
 			return err
 		}
 	case !slices.Equal(slices.Sorted(slices.Values(k.GivenUp)), slices.Sorted(slices.Values(given))):
-		return fmt.Errorf("%w: the request gives up %q, and not %q: nothing was signed", ErrShown, given, k.GivenUp)
+		return fmt.Errorf("%w: the request abandons the nodes %q, not %q: nothing was signed", ErrShown, given, k.GivenUp)
 	}
 	if other := who.AgreedElsewhere(r.Roster().ClusterID, fsm.RosterHash(r.Begin.Roster)); other != "" && !r.Rehearsal && k.InsteadOf != string(other) {
 		if err := k.question("You have already signed for the cluster to continue on node %s. If both continue, two clusters use the same "+

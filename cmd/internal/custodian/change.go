@@ -302,7 +302,8 @@ func (f *changeFlow) agreeToChange(ctx context.Context, holders []*Holder) error
 		f.say.lines(describeChange(f.before, f.first, "\n"+introduce(come)) + "\n")
 		return nil
 	}
-	ask := "Everybody who takes part, and above all each owner of a new card, must read you the same words, in person or by telephone. Is this what was agreed, and did all read the same words?"
+	ask := "Everybody who takes part, especially each person with a new card, must read you the same words, in person or by telephone. " +
+		"Is this what was agreed, and did all read the same words?"
 	if f.change.Reason != "" {
 		ask = "Call the others now. Each runs this command with --identity alone, and must read you the same words. Is this what was agreed, and did all read the same words?"
 	}
@@ -332,14 +333,14 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive),
 		CustodianNames(before), before.Threshold, CustodianNames(next), next.Threshold)
 	if gone := others(before, next); len(gone) > 0 {
-		fmt.Fprintf(&b, "  No new share for the present card of: %s\n", strings.Join(gone, ", "))
+		fmt.Fprintf(&b, "  These current identity files get no new share: %s\n", strings.Join(gone, ", "))
 	}
 	if strings.TrimSpace(come) != "" {
 		b.WriteString("  New cards:" + come)
 	}
 	b.WriteString(excuse(next))
 	if int(next.Threshold) == len(next.Custodians) {
-		b.WriteString("  Warning: one lost identity file then loses every key permanently.\n")
+		b.WriteString("  Warning: if one identity file is then lost, every key is lost permanently.\n")
 	}
 	if out := SharesOutside(s.chain, next); out != "" {
 		fmt.Fprintf(&b, "  Warning: %s\n", out)

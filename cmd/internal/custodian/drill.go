@@ -76,7 +76,8 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		}
 		for _, kept := range h.Shares() {
 			if kept.ClusterID == s.clusterID() && !kept.OpensFor(s.current()) {
-				say.sayf("%s keeps the share of ceremony %s: it was dealt after the current one. If the cluster was restored, newer backups "+
+				say.sayf("%s keeps the share of ceremony %s, which is newer than the cluster's current share. If the cluster was restored, newer "+
+					"backups "+
 					"need it. Otherwise delete it with --ceremony %[2]s", h.Name(), kept.Ceremony)
 			}
 		}

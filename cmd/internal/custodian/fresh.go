@@ -125,8 +125,9 @@ func (s *standing) missing(ctx context.Context, t talk, silent []silence) error 
 	case s.enough():
 		return nil
 	default:
-		question := fmt.Sprintf("Only %d of the %d nodes in roster version %d say who belongs to the cluster, and more than half are needed. They are: %s. Not heard: %s. "+
-			"A stolen machine could show you the same. Do you know that those not heard are down or gone, and that nobody else has one of the others?",
+		question := fmt.Sprintf("Only %d of the %d nodes in roster version %d have confirmed the cluster's members, and more than half are "+
+			"needed. These answered: %s. These did not: %s. An attacker with a stolen machine could show you the same screen. Do you know that "+
+			"the silent nodes are really down or gone, and that none of the answering nodes is stolen?",
 			len(s.views), len(s.current().Nodes), s.current().Version, list(answered), list(reasons))
 		if err := t.o.ask(ctx, question); err != nil {
 			return fmt.Errorf("too few nodes answer: %w; in scripts: --without %s", err, strings.Join(names, ","))
@@ -182,7 +183,8 @@ func (t talk) shows(ctx context.Context, q nodeQuestion) error {
 	if t.o.guided.active {
 		return t.readByOperator(ctx, q)
 	}
-	err := t.asks(ctx, fmt.Sprintf("%sNode %s is to get shares. The fingerprint of the keys of node %[2]s is%[3]sDoes \"conclave health --config FILE\" on its machine show the same?", q.about, q.node.ID, spoken(q.node.Fingerprint())), q.still)
+	err := t.asks(ctx, fmt.Sprintf("%sNode %s will receive shares. The fingerprint of the keys of node %[2]s is%[3]sDoes \"conclave "+
+		"health --config FILE\" on its machine show the same?", q.about, q.node.ID, spoken(q.node.Fingerprint())), q.still)
 	if err != nil {
 		return fmt.Errorf("the keys of node %s: %w", q.node.ID, err)
 	}

@@ -245,9 +245,9 @@ func (g *dealing) fitted(ctx context.Context, question func(people string) strin
 
 // describe says what custodians agree on when they sign the first roster: all of it, in few lines.
 func describe(r fsm.Roster, people string) string {
-	need := fmt.Sprintf("any %d of them open the cluster", r.Threshold)
+	need := fmt.Sprintf("any %d of them can unseal the cluster", r.Threshold)
 	if int(r.Threshold) == len(r.Custodians) {
-		need = fmt.Sprintf("all %d are needed to open the cluster: one lost identity file loses every key permanently", r.Threshold)
+		need = fmt.Sprintf("all %d are needed to unseal the cluster: if one identity file is lost, every key is lost permanently", r.Threshold)
 	}
 	return fmt.Sprintf("  Custodians:%s  Threshold: %s\n  Nodes: %s\n%s  Words:%s", people, need, NodeNames(r), excuse(r), WordsOf(r))
 }

@@ -52,7 +52,7 @@ func keyInWords(what string, f fsm.Fingerprint) string {
 
 // readByOperator asks about a new node's keys, which the operator reads from that machine.
 func (t talk) readByOperator(ctx context.Context, q nodeQuestion) error {
-	question := fmt.Sprintf("%sNode %s is to get shares.\n%sDid the operator read you the same words from the machine of %[2]s?",
+	question := fmt.Sprintf("%sNode %s will receive shares.\n%sDid the operator read you the same words from the machine of %[2]s?",
 		q.about, q.node.ID, keyInWords("the keys of node "+string(q.node.ID), q.node.Fingerprint()))
 	if t.o.guided.joins && t.o.guided.heard[question] {
 		return nil

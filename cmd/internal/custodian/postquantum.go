@@ -178,6 +178,7 @@ func rotationUndone(who *ceremony.Identity, restored fsm.Roster, later fsm.Cerem
 	if ceremony.SealedPostQuantum(shares[i].Sealed) && !who.PostQuantum(restored) {
 		form = ", which is not post-quantum"
 	}
-	return fmt.Sprintf("Warning: the master key was rotated since. This restores the old shares of %s, and the old master key%s. Rotate it "+
+	return fmt.Sprintf("Warning: the master key was rotated after this data was saved. The request restores the old shares of %s, and "+
+		"the old master key%s. Rotate it "+
 		"again immediately afterwards: conclave ceremony rotate-master.", CustodianNames(restored), form)
 }

@@ -87,7 +87,7 @@ func (r Recovery) versionIn(chain []fsm.Roster) uint32 {
 // advance does what is due, and returns what it waits for; empty when nothing is left.
 func (f *recoveryFlow) advance(ctx context.Context, s standing) (awaited string, err error) {
 	if f.since = f.versionIn(s.chain); f.since == 0 || s.clusterID() != f.Plan.Contact.ClusterID {
-		return "", fmt.Errorf("%w: the node that answers is not of the recovery in the plan: check --addr and CONCLAVE_ADDR, "+
+		return "", fmt.Errorf("%w: the node that answers does not belong to this recovery: check --addr and CONCLAVE_ADDR, "+
 			"and ask the operator for the current file", ErrShown)
 	}
 	sealed, err := f.unseal(ctx, s)

@@ -133,7 +133,8 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 		return nil, err
 	}
 	still := func(ctx context.Context, t talk) error { return f.still(ctx, t, open) }
-	about := fmt.Sprintf("You sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them open the cluster\n\n",
+	about := fmt.Sprintf("You are about to sign version %d of the roster:\n\n  Nodes: %s\n  Custodians: %s; any %d of them can unseal "+
+		"the cluster\n\n",
 		f.next.Version, NodeNames(f.next), CustodianNames(f.next), f.next.Threshold)
 	if within := f.next.RestartWithin(); within != f.former.RestartWithin() {
 		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", RestartLimit(within),
@@ -175,9 +176,9 @@ func (f rosterFlow) leaving() string {
 	if len(gone.Nodes) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("  Out of it: %s\n\n", NodeNames(gone))
+	text := fmt.Sprintf("  Leaving the roster: %s\n\n", NodeNames(gone))
 	if len(f.next.Nodes) < 3 {
-		text += "With fewer than three nodes the cluster stops when one of them does.\n\n"
+		text += "With fewer than three nodes the cluster stops if one node fails.\n\n"
 	}
 	return text
 }

@@ -35,7 +35,7 @@ func introduce(all []fsm.Custodian) string {
 	return strings.Join(each(all, func(c fsm.Custodian) string {
 		d := c.Declared
 		if d == (fsm.Declaration{}) {
-			return fmt.Sprintf("    %s (the card says nothing more)\n", c.Name)
+			return fmt.Sprintf("    %s (the card has no personal details)\n", c.Name)
 		}
 		return "    " + quote.Line(fmt.Sprintf("%s: %s, %s; reports to %s", c.Name, cmp.Or(d.Person, "no full name"), cmp.Or(d.Organisation, "no organisation"), cmp.Or(d.Superior, "nobody"))) + "\n"
 	}), "")

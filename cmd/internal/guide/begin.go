@@ -128,7 +128,8 @@ func (g *Guide) plan() error {
 		return nil
 	}
 	if before != nil {
-		g.say("\nThe administrator, the nodes or the address have changed, and with them the words. Have the custodians stop their " +
+		g.say("\nThe administrator, the nodes or the address have changed, so the verification words have changed too. Have the custodians " +
+			"stop their " +
 			"command at once, and send them " + requestFile + " again. Their answers stay valid.")
 	}
 	g.request = &planned

@@ -17,7 +17,7 @@ import (
 )
 
 // Rule says beforehand what Check accepts.
-var Rule = fmt.Sprintf("%d characters or more, hard to guess: four words for instance", minCharacters)
+var Rule = fmt.Sprintf("%d characters or more that are hard to guess, such as four words", minCharacters)
 
 const (
 	minCharacters = 12

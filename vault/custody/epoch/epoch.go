@@ -121,7 +121,7 @@ func (r Request) Encode() ([]byte, error) {
 	if err := r.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRequest, err)
 	}
-	words := r.Describe() + "\nCustodians look at this file with their own program, which shows what it really says:\n  conclave "
+	words := r.Describe() + "\nCustodians: do not rely on the text above. This command shows what you would really sign:\n  conclave "
 	if r.Plan == nil {
 		return armored(requestType, words+"custodian answer FILE --identity alice.identity --out alice.answer\n", r)
 	}
@@ -234,30 +234,32 @@ func (r Request) Describe() string {
 		return r.describeWallets()
 	}
 	if r.Rehearsal {
-		fmt.Fprintf(&out, "A rehearsal: machine %s is to open a backup of cluster %s, and to look whether every key in it opens\n", r.Node().ID, r.Roster().ClusterID)
+		fmt.Fprintf(&out, "This is a rehearsal: machine %s will open a backup of cluster %s, and check that every key in it can be "+
+			"decrypted\n", r.Node().ID, r.Roster().ClusterID)
 		say("with", "a backup, up to entry %d of %s", r.Begin.Base, r.Until)
-		say("begins", "nothing: no epoch, and no key is used. The cluster runs on as it is")
-		say("your share", "goes to this machine alone. With enough of them whoever controls it can take the master and every private key in the backup. The program itself wipes them at the end")
+		say("effect", "none: nothing is restored, no key is used, and the cluster keeps running")
+		say("your share", "goes only to this machine. With enough shares, anyone who controls the machine can take the master key and every "+
+			"private key in the backup. The program wipes the shares at the end")
 		say("until", "%s", r.Begin.Expires)
 		say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 		return out.String()
 	}
 	if r.Migrates() {
-		fmt.Fprintf(&out, "Cluster %s is to move from release 0.1 to this one, on the new node %s\n", r.Roster().ClusterID, r.Node().ID)
+		fmt.Fprintf(&out, "Cluster %s will move from release 0.1 to this release, on the new node %s\n", r.Roster().ClusterID, r.Node().ID)
 		say("with", "one former node's data, up to entry %d of %s", r.Begin.Base, r.Until)
-		say("given up", "%s: the former nodes must be stopped, and stay stopped", strings.Join(texts(r.GivenUp()), ", "))
-		say("keys", "can be used at once: you confirm that nothing was revoked since")
+		say("old nodes", "%s: the former nodes must be stopped, and stay stopped", strings.Join(texts(r.GivenUp()), ", "))
+		say("keys", "can be used at once: you confirm that nothing was revoked after that time")
 		say("your share", "goes to the new node alone, which opens every key once to check it")
 		say("until", "%s", r.Begin.Expires)
 		say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 		return out.String()
 	}
-	from, lost := "its own disk", "anything that the nodes which are given up did later"
+	from, lost := "its own disk", "any change that the other nodes made after that time"
 	if r.Generation != 0 {
-		from, lost = "a backup", "what the cluster did later"
+		from, lost = "a backup", "any change that the cluster made after that time"
 	}
 	if r.Begin.Known > r.Until {
-		lost += fmt.Sprintf("; but what was revoked until %s is known, and revoked again", r.Begin.Known)
+		lost += fmt.Sprintf(". Revocations up to %s are known, and will be applied again", r.Begin.Known)
 	}
 	given := "none"
 	if names := r.GivenUp(); len(names) > 0 {
@@ -265,16 +267,16 @@ func (r Request) Describe() string {
 	}
 	keys := "are held until a new administrator releases them"
 	if r.Begin.Complete {
-		keys = "can be used at once: you confirm that nothing was revoked since which is missing here"
+		keys = "can be used at once: you confirm that no revocation is among the lost changes"
 	}
 	if r.Begin.Complete && r.Generation != 0 {
 		keys += ". Wallets, and keys with a usage limit, still need a release"
 	}
-	fmt.Fprintf(&out, "Cluster %s is to go on as node %s alone: epoch %d\n", r.Roster().ClusterID, r.Node().ID, r.Begin.Epoch)
+	fmt.Fprintf(&out, "Cluster %s will continue with only node %s, in epoch %d\n", r.Roster().ClusterID, r.Node().ID, r.Begin.Epoch)
 	say("why", "%s", quote.Block(r.Begin.Reason, 60, strings.Repeat(" ", 16))) // by whoever asks: it must not pass for a line of this program
 	say("with", "%s, up to entry %d of %s", from, r.Begin.Base, r.Until)
 	say("lost", "%s", lost)
-	say("given up", "%s", given)
+	say("other nodes", "%s", given)
 	say("keys", "%s", keys)
 	if r.Generation != 0 {
 		say("your share", "is in your answer. Delete the answer after the restore")

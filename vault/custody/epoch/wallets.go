@@ -26,7 +26,7 @@ func (r Request) checkWallets() error {
 func (r Request) describeWallets() string {
 	const indent = "               "
 	lines := []string{
-		fmt.Sprintf("Machine %s is to take the private keys of wallets from a backup of cluster %s", r.Node().ID, r.Roster().ClusterID),
+		fmt.Sprintf("Machine %s will take the private keys of wallets from a backup of cluster %s", r.Node().ID, r.Roster().ClusterID),
 		"  why          " + quote.Block(r.Begin.Reason, 60, indent+" "),
 	}
 	for _, name := range r.Wallets {
@@ -35,7 +35,8 @@ func (r Request) describeWallets() string {
 	return strings.Join(append(lines,
 		fmt.Sprintf("  with         a backup, up to entry %d of %s", r.Begin.Base, r.Until),
 		"  result       a file with which anyone can spend these wallets' funds, without rules, limits or approvals",
-		"  your share   goes to this machine alone. With enough shares, whoever controls it can also take every other key in the backup",
+		"  your share   goes to this machine alone. With enough shares, anyone who controls the machine can also take every other key in "+
+			"the backup",
 		fmt.Sprintf("  until        %s", r.Begin.Expires),
 		"  fingerprint  "+r.Node().Fingerprint().Spoken("\n"+indent),
 		""), "\n")

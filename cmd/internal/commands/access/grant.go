@@ -35,7 +35,9 @@ func ruleCommand(e *cli.Env, deny bool) *cobra.Command {
 		Use:   "grant WHO ACTIONS PATH",
 		Short: "Allow an identity or group to perform actions on keys",
 		Args:  cobra.ExactArgs(3), ValidArgsFunction: e.Completing(inTurn(cli.UserNames, actionNames, cli.KeyNames)),
-		Long: "Allow an identity or group to perform actions on keys. A grant with conditions applies only when all of them are met.\n\n  " +
+		Long: "Allow an identity or group to perform actions on keys. A grant with conditions applies only when all of them are met.\n\nTo " +
+			"take a grant back, use conclave grant remove. To forbid something that another grant, a role or a label allows, use conclave " +
+			"deny. See conclave help access.\n\n  " +
 			grantWords + "\n\n  conclave grant @checkout sign,verify payments --from 10.1.0.0/16",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 			if g.Context, err = cli.SplitPairs("context", pairs); err != nil {
@@ -57,7 +59,9 @@ func ruleCommand(e *cli.Env, deny bool) *cobra.Command {
 		c.Use, c.Short, factor = "deny WHO ACTIONS PATH", "Forbid actions on keys, overriding any grant or role",
 			"only if the caller has not verified a second factor"
 		c.Long = "Forbid an identity or group to perform actions on keys, overriding anything that allows them. The deny rule is in force " +
-			"on every node when the command returns. A rule with conditions applies only when all of them are met.\n\n  " + grantWords
+			"on every node when the command returns. A rule with conditions applies only when all of them are met.\n\nIf you only want to take " +
+			"back one grant, use conclave grant remove instead. To list and remove deny rules, use conclave grant list and conclave grant " +
+			"remove.\n\n  " + grantWords
 	}
 	s := c.Flags()
 	s.BoolVar(&g.Factor, "factor", false, factor)
@@ -174,6 +178,7 @@ func conditions(o cli.Object) any {
 
 func grantCommand(e *cli.Env) *cobra.Command {
 	c := ruleCommand(e, false)
+	c.Short = "Allow actions on keys; list, remove and roll back grants"
 	c.AddCommand(grantsList(e), grantsRemove(e), grantsHistory(e), grantsRollback(e))
 	return c
 }

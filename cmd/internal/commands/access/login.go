@@ -39,7 +39,7 @@ func loginCommand(e *cli.Env) *cobra.Command {
 		Long: `Log in and store the session in a file that only you can read, under $XDG_STATE_HOME (~/.local/state on Linux). Commands use
 the session when they are given neither a certificate nor a token.
 
-A program that already has a JWT, such as a Kubernetes pod, passes it with --jwt-file. See conclave help login.`,
+A program that already has a JWT, such as a Kubernetes pod, passes it with --jwt-file.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.login(cmd.Context(), e, strings.Join(args, ""))
 		},
@@ -206,6 +206,7 @@ func providerCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "provider", Short: "Manage the OpenID Connect providers and other JWT issuers used for login"}
 	remove, deny := PkiDistrust(e), PkiDeny(e) // a provider is a foreign authority
 	remove.Use, remove.Short = "remove NAME", "Remove a provider and revoke its sessions; its users' grants remain, listed as orphaned"
+	remove.Long = remove.Short + ". Because grants and labels may still refer to its users, reusing the name requires --returning."
 	deny.Use, deny.Short = "deny NAME --identity IDENTITY", "Revoke a user's sessions and refuse their logins"
 	deny.Flags().Lookup("serial").Hidden = true
 	deny.Long = "Revoke a user's sessions and refuse their logins. The name matches both the user who has it in this cluster and any " +
@@ -257,7 +258,7 @@ func factorCommand(e *cli.Env) *cobra.Command {
 
 func factorVerify(e *cli.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "verify", Short: "Verify a code from the terminal or stdin; this lasts five minutes on every node", Args: cobra.NoArgs,
+		Use: "verify", Short: "Enter a code on the terminal or stdin; every node then accepts your factor for five minutes", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) (err error) {
 			var code []byte
 			if e.Person() {

@@ -34,7 +34,7 @@ func passkeyAddress(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "address [URL]", Short: "Show or set the address of the console in which passkeys are used", Args: cobra.MaximumNArgs(1),
 		Long: `Show or set the address of the console in which passkeys are used. Notifications of requests link to it. Its host must be a
-DNS name, and browsers must trust its certificate. Another address revokes every passkey, and then needs approval.`,
+DNS name, and browsers must trust its certificate. Changing the address revokes every passkey, and needs approval if any exist.`,
 		Example: "  conclave passkey address https://vault.example.com",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if len(args) > 0 {

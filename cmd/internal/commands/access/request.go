@@ -29,7 +29,10 @@ func requestRequire(e *cli.Env) *cobra.Command {
 		Use:   "require OPERATION QUORUM [GROUP...]",
 		Short: "Require approvals for an operation; a quorum of 0 removes the rule", Args: cobra.MinimumNArgs(2),
 		Long: `Require QUORUM members of the given groups to approve an operation. If you name no group, custodians approve. Weakening a
-rule needs the approvals that the rule currently requires. A class can require more for its keys: conclave class update --approval.
+rule needs the approvals that the rule currently requires.
+
+The rule applies to the whole cluster. To require approval only for the keys of one class, use conclave class update --approval. To
+see the rules of both kinds, run conclave request rules.
 
 Operations: ` + strings.Join(fsm.ApprovalOperations(false), ", ") + `. conclave actions -o wide shows what each covers.`,
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -61,6 +64,9 @@ func requestRules(e *cli.Env) *cobra.Command {
 	columns = append(columns, cli.As("by passkey", "passkeys"))
 	return &cobra.Command{
 		Use: "rules", Short: "List the approval rules of the cluster and its classes, and how many people can approve", Args: cobra.NoArgs,
+		Long: `List the approval rules of the cluster and its classes, and how many people can approve. To change a rule of the whole cluster,
+use conclave request require. To change the rule of one class, use conclave class update --approval. For the commands that are waiting
+for approval, use conclave request list.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			reply, err := c.ListApprovals(cmd.Context(), &vaultpb.ListApprovalsRequest{})
 			if err != nil {
@@ -82,7 +88,10 @@ func requestCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "request", Short: "Approve or reject waiting commands, and set which operations need approval",
 		Long: `A command that needs approval exits with code 5 and is stored as a request for 24 hours. After the approvers have signed it,
-the requester executes it with conclave request wait, or by running the same command again. See conclave help approvals.`,
+the requester executes it with conclave request wait, or by running the same command again.
+
+conclave request list shows the waiting commands, and conclave request rules shows which operations need approval. See conclave help
+approvals.`,
 	}
 	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
 	c.AddCommand(requestRules(e), requestRequire(e))

@@ -176,7 +176,7 @@ func logProve(e *cli.Env) *cobra.Command {
 	var kept keptLog
 	c := &cobra.Command{
 		Use: "prove KEY", Args: cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
-		Short: "Create inclusion proofs for a key's events against a signed checkpoint, and prove their count",
+		Short: "Prove that a key's events are in the log, and that none is left out, against a signed checkpoint",
 		RunE: kept.or(kept.prove(e, &keys, &out), e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			trust, err := trust(e, keys)
 			if err != nil {

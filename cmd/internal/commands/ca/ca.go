@@ -91,8 +91,9 @@ func readRequest(e *cli.Env, path string) (string, error) {
 func caCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "ca", Short: "Issue certificates for servers, people, machines and code",
-		Long: "A certificate authority (CA) is a non-exportable key that signs only what its templates allow. See conclave help ca. To " +
-			"manage the certificates of the cluster's own clients, use conclave client-cert.",
+		Long: "A certificate authority (CA) is a non-exportable key that signs only what its templates allow. Its certificates are for " +
+			"other systems, such as web servers. For the certificates with which people and programs authenticate to this cluster, use " +
+			"conclave client-cert.",
 	}
 	template := &cobra.Command{Use: "template", Short: "Define what a CA may issue"}
 	template.AddCommand(templateSet(e), templateDelete(e))
@@ -487,13 +488,16 @@ func caList(e *cli.Env) *cobra.Command {
 }
 
 func caShow(e *cli.Env) *cobra.Command {
-	return ofIssuer(e, "show NAME", "Show a CA with its certificates and templates", func(
+	show := ofIssuer(e, "show NAME", "Show a CA with its certificates and templates", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
 		defer WarnOf(e, advice.IssuerWarnings(reply.GetIssuer()))
 		return e.Show(reply, err)
 	})
+	show.Long = show.Short + ". To fetch a certificate that the CA has issued, use conclave ca get. " +
+		"For the versions and the state of the CA's key, use conclave key show."
+	return show
 }
 
 // WarnOf says what the cluster has against authorities, each thing once.

@@ -60,6 +60,7 @@ func caGet(e *cli.Env) *cobra.Command {
 		}
 		return handOut(e, reply, out, served(reply))
 	})
+	c.Long = c.Short + ". conclave ca certificates lists the serial numbers. For the CA itself, use conclave ca show."
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
 	return c
 }

@@ -21,11 +21,14 @@ func alertsCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "alerts", Short: "Show what needs attention, and what to do", Args: cobra.NoArgs,
 		Long: `Show the alerts that you may see, from all nodes. Each says what is wrong, why it matters, and which command to run next.
-This works while the cluster is sealed or has no quorum. See: conclave help alerts.
+This works while the cluster is sealed or has no quorum.
 
-An event of misuse stays until somebody acknowledges it. You never see an event that you have caused.
+An alert about misuse, such as the use of a decoy key, stays until somebody acknowledges it. You never see such an alert if you caused
+it yourself.
 
-Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds. Notices are listed, but do not change the exit code.`,
+Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds. Notices are listed, but do not change the exit code.
+
+` + cli.StatusCommands,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			if cmd.Flags().Changed("acknowledge") {
 				return acknowledge(cmd.Context(), e, c, handled)

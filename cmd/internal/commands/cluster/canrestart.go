@@ -14,7 +14,8 @@ func nodeCanRestart(e *cli.Env) *cobra.Command {
 		Use: "can-restart NODE", Short: "Check that a node can restart without an outage or custodians", Args: cobra.ExactArgs(1),
 		Long: `Check that the cluster keeps its quorum without the node, that the other nodes will unseal it again,
 and that it does not hold the only restart key of a node that is down.
-The answer is true for this moment and reserves nothing, so restart one node at a time. See: conclave help upgrade.
+The answer holds only for this moment, and does not stop anyone else from restarting another node. Restart one node at a time. See:
+conclave help upgrade.
 
 Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no node answers, 7 a node would stay sealed.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {

@@ -23,6 +23,7 @@ import (
 func statusCommand(e *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the cluster and its nodes", Args: cobra.NoArgs,
+		Long: "Show the cluster and its nodes, with warnings.\n\n" + cli.StatusCommands,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			reply, raised, err := advice.Status(cmd.Context(), c)
 			if err != nil {
@@ -132,7 +133,8 @@ func nodeToken(e *cli.Env) *cobra.Command {
 	req := &vaultpb.CreateJoinTokenRequest{}
 	c := &cobra.Command{
 		Use: "token NAME…", Short: "Create a one-time join token for each new node", Args: cobra.ArbitraryArgs,
-		Long: "Create a one-time join token for each new node, one on each line. Paste it on the node's machine into: conclave join",
+		Long: "Create a one-time join token for each new node, and print one token per line. On each node's machine, run conclave join and " +
+			"paste its token.",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if len(args) > 1 {
 				if req.GetNode() != "" || out != "" || e.Flags.RequestID != "" {

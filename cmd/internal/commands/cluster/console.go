@@ -28,7 +28,7 @@ func consoleCommand(e *cli.Env) *cobra.Command {
 		Long: `Serve the console on this machine, with your certificate, token or session, or as a custodian. The command prints a one-time
 link and runs in the foreground. You can also approve requests in this console, because this program has your key.
 
-Every node serves the same pages at https://NODE/console/. See: conclave help console.`,
+Every node serves the same pages at https://NODE/console/. `,
 	}
 	c.Flags().Uint16Var(&port, "port", 0, "loopback port to listen on (any free port if omitted)")
 	return access.AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, _ []string) error {

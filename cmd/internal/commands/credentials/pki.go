@@ -38,7 +38,13 @@ import (
 )
 
 func pkiCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "client-cert", Short: "Manage client certificates and the cluster's CA"}
+	c := &cobra.Command{
+		Use: "client-cert", Short: "Manage the certificates with which clients authenticate to this cluster",
+		Long: `Manage the certificates with which people and programs authenticate to this cluster, the cluster's own CA, and the external
+CAs whose clients it accepts. See conclave help certificates.
+
+To issue certificates for other systems, such as web servers, use conclave ca.`,
+	}
 	c.AddCommand(pkiIssue(e), pkiRenew(e), pkiRequest(e), pkiList(e), pkiRevoke(e), pkiAuthority(e), pkiReplaceAuthority(e), access.PkiTrust(e), access.PkiTrusted(e), access.PkiDeny(e), access.PkiDistrust(e))
 	return c
 }

@@ -25,10 +25,10 @@ func answerCommand(env Env) *cobra.Command {
 			"  - That machine shows the same verification words. Have its operator read them to you by telephone.\n" +
 			"  - The abandoned nodes are " +
 			"permanently off. If they still run, two clusters sign with the same keys.\n\n" +
-			"It also asks if your identity file knows of nodes that joined after the request's state was saved, or if you have already " +
-			"signed for a new epoch on another node.\n\n" +
-			"For a rehearsal (conclave restore --rehearse), it signs nothing and only gives your share to that machine. Such an answer " +
-			"cannot start a cluster. The same holds for \"conclave wallet recover\", which takes wallets' private keys from a backup.\n\n" +
+			"It asks a further question in two cases: your identity file knows nodes that are newer than the request's data, or you have " +
+			"already signed a recovery on another node.\n\n" +
+			"For a rehearsal (conclave restore --rehearse), it signs nothing and only gives your share to that machine. Such an answer cannot " +
+			"start a cluster, and neither can an answer for \"conclave wallet recover\", which takes wallets' private keys from a backup.\n\n" +
 			"In scripts, answer with --fingerprint, --give-up, --instead-of and, if the request requires it, --complete. The command does " +
 			"not contact a cluster.",
 		Args: cobra.ExactArgs(1),

@@ -42,7 +42,8 @@ type appointmentView struct {
 // text says what was done, and what comes next.
 func (v appointmentView) text() string {
 	if v.Certificate == nil {
-		return fmt.Sprintf("%d of %d custodians have signed for %s. Next, another one runs the same command.\n%s", len(v.Signed), v.Threshold, v.Name, orByID(v.Ceremony))
+		return fmt.Sprintf("%d of %d custodians have signed for %s. Next, another custodian runs the same command.\n%s", len(v.Signed),
+			v.Threshold, v.Name, orByID(v.Ceremony))
 	}
 	return fmt.Sprintf("%s is an administrator until %s.\n\nNext, give %s to %[1]s, who puts it beside the private key.\n", v.Name, v.NotAfter, *v.Certificate)
 }

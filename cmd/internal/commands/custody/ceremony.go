@@ -102,13 +102,14 @@ func (f *identityFlags) takePart(ctx context.Context, env Env, do func(vaultpb.C
 func afterRoster(c *vaultpb.Ceremony, change custodian.RosterChange, identity string) string {
 	r := rosters.Of(c.GetRoster())
 	if c.GetPhase() != string(fsm.PhaseDone) {
-		return fmt.Sprintf("Roster version %d is signed by %d of %d custodians. Next, another one runs the same command.\n%s", r.Version, len(r.Signatures), r.Threshold, orByID(c.GetId()))
+		return fmt.Sprintf("Roster version %d is signed by %d of %d custodians. Next, another custodian runs the same command.\n%s", r.Version,
+			len(r.Signatures), r.Threshold, orByID(c.GetId()))
 	}
 	if change.Restart != 0 && len(change.Admit) == 0 {
 		return fmt.Sprintf("Roster version %d is in force. A node restarts without custodians within: %s.\n", r.Version,
 			custodian.RestartLimit(r.RestartWithin()))
 	}
-	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give the new ones their shares:\n\n  "+
+	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give their shares to the new nodes:\n\n  "+
 		"conclave unseal --identity %s\n", r.Version, custodian.NodeNames(r), r.Threshold, identity)
 }
 
@@ -202,8 +203,9 @@ func unsealCommand(env Env) *cobra.Command {
 	var f memberFlags
 	cmd := &cobra.Command{
 		Use:   "unseal --identity FILE…",
-		Short: "Give your share to every node",
-		Long: "The share is encrypted to each node's own key, and any node can forward it. A node is unsealed as soon as it has as many " +
+		Short: "Unseal the cluster: give your share to every node",
+		Long: "Unseal the cluster by giving your share to every node. Each custodian runs this command on their own machine.\n\nThe share " +
+			"is encrypted to each node's own key, and any node can forward it. A node is unsealed as soon as it has as many " +
 			"shares as the threshold.\n\n" +
 			"Before the share is sent, more than half of the roster's nodes must confirm who belongs to the cluster now, so that no old or " +
 			"stolen machine gets it. If fewer answer, you are asked whether the others are really down.\n\n" +

@@ -26,8 +26,8 @@ func changeCustodiansCommand(env Env) *cobra.Command {
 	return changeCommand(env, custodian.Change{}, &cobra.Command{
 		Use:   "change-custodians [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…",
 		Short: "Change the custodians or the threshold, keeping the same master key",
-		Long: "Deal new shares of the same master key. Old and new shares cannot be combined, so old shares are useless below the old " +
-			"threshold. Anyone who has a threshold of old shares can still recover the master key; in that case, use rotate-master." +
+		Long: "Deal new shares of the same master key. Old and new shares cannot be combined. However, anyone who collects as many old " +
+			"shares as the old threshold can still recover the master key. If that could happen, use rotate-master instead." +
 			changeHelp + "custodians",
 	})
 }
@@ -105,7 +105,7 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 			"Its earlier shares, even from an aborted ceremony, are usable until the master key is rotated. Keep the file secret.\n",
 			custodian.CustodianNames(c.Roster))
 	}
-	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them open the cluster.\n\n", custodian.CustodianNames(c.Roster),
+	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them can unseal the cluster.\n\n", custodian.CustodianNames(c.Roster),
 		c.Roster.Threshold)
 	if c.Purpose == fsm.PurposeRotation {
 		text += whatYouHold(files, advice.RotationStep(d.Rotation))

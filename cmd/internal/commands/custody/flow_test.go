@@ -507,7 +507,7 @@ func TestAReplacedNode(t *testing.T) {
 	c.Join("n6")
 	c.remove(t, "n3")
 	if _, err := custodian.Roster(within(t), c.api, p.holders[1:], custodian.RosterChange{}, quick(), nil); err == nil ||
-		!strings.Contains(err.Error(), "Out of it: n3") {
+		!strings.Contains(err.Error(), "Leaving the roster: n3") {
 		t.Errorf("signed without a question: %v", err)
 	}
 	script := quick()
@@ -593,7 +593,7 @@ func TestAllAreNeeded(t *testing.T) {
 	o, last := quick(), ""
 	o.Confirm = func(_ context.Context, question string) error { last = question; return nil }
 	if _, err := custodian.Genesis(within(t), c.api, p.holders, o, nil); err != nil || !strings.Contains(last, "all 2 are needed") ||
-		!strings.Contains(last, "one lost identity file loses every key") {
+		!strings.Contains(last, "every key is lost permanently") {
 		t.Errorf("%v, asked:\n%s", err, last)
 	}
 }

@@ -79,13 +79,13 @@ func confirmWords(env Env) func(context.Context, string) error {
 
 func warnIfAllAreNeeded(env Env, threshold uint32, custodians int) {
 	if int(threshold) == custodians {
-		warn(env.Stderr(), "warning: all %d custodians will be needed, so one lost identity file loses every key permanently; consider "+
+		warn(env.Stderr(), "warning: all %d custodians will be needed, so if one identity file is lost, every key is lost permanently; consider "+
 			"aborting this ceremony and opening one with more custodians than the threshold", threshold)
 	}
 }
 
 func masterMade(r fsm.Roster) string {
-	return fmt.Sprintf("\nThe master key is made. Any %d of %s open the cluster.\n\n", r.Threshold, custodian.CustodianNames(r))
+	return fmt.Sprintf("\nThe master key is made. Any %d of %s can unseal the cluster.\n\n", r.Threshold, custodian.CustodianNames(r))
 }
 
 func (f *genesisFlags) check() error {
@@ -144,7 +144,8 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 	switch {
 	case c.Phase == fsm.PhaseDone:
 		return masterMade(r) +
-			whatYouHold(files, fmt.Sprintf("%d custodians open the cluster. You do it with:\n\n  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
+			whatYouHold(files, fmt.Sprintf("%d custodians unseal the cluster. To take part, run:\n\n  conclave unseal --identity %s", r.Threshold,
+				strings.Join(files, " --identity ")))
 	case len(files) > 0:
 		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n",
 			custodian.TimeLeft(c, time.Now()))

@@ -138,13 +138,13 @@ func letterSteps(v ceremony.Invitation) string {
 
      conclave custodian join %s%s`, v.Name, custodian.InviteEnding)
 	}
-	return fmt.Sprintf(`1. Now, on your own computer. It asks who you are, and for a passphrase:
+	return fmt.Sprintf(`1. Run this now, on your own computer. It asks who you are, and for a passphrase:
 
      conclave custodian accept %[1]s%[2]s
 
 2. Send %[1]s%[3]s back. Never send %[1]s%[4]s to anybody.
 
-3. When you are told that the ceremony is open, call the other custodians, and:
+3. When you are told that the ceremony is open, call the others, and run:
 
      %[5]s`, v.Name, custodian.InviteEnding, custodian.CardEnding, custodian.IdentityEnding, joinCommand(v.Purpose,
 		string(v.Name)+custodian.IdentityEnding))
@@ -176,7 +176,8 @@ func (f *declarationFlags) settle(cmd *cobra.Command, env Env) error {
 		if err := f.ask(cmd, env); err != nil || *f == given {
 			return err
 		}
-		err := confirm(env)(cmd.Context(), fmt.Sprintf("The other custodians will read this of you:\n\n  %s, of %s, reports to %s\n\nIs that right?", f.Person, f.Organisation, f.Superior))
+		err := confirm(env)(cmd.Context(), fmt.Sprintf("The other custodians will see this about you:\n\n  %s, of %s, reports to %s\n\nIs "+
+			"that right?", f.Person, f.Organisation, f.Superior))
 		if !errors.Is(err, custodian.SaidNo{}) {
 			return err
 		}

@@ -52,8 +52,8 @@ func minutesCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "minutes [ID]",
 		Short: "Write the signed minutes of a ceremony, and a page to print",
-		Long: "Write NAME.json, which a node signs, and NAME.html, which people print and sign in ink. The default ID is that of the " +
-			"latest ceremony for dealing shares; \"conclave ceremony list\" shows the others.\n\n" +
+		Long: "Write NAME.json, which a node signs, and NAME.html, which people print and sign in ink. Without ID, the command takes the " +
+			"latest ceremony that dealt shares; \"conclave ceremony list\" shows the others.\n\n" +
 			"Administrators, auditors and custodians (--identity) can run this command. The minutes contain no secrets. See: conclave " +
 			"help minutes",
 		Args: cobra.MaximumNArgs(1),
@@ -84,7 +84,8 @@ func minutesCommand(env Env) *cobra.Command {
 				if err := writePage(v, page); err != nil {
 					return err
 				}
-				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s (%s). Print %s, and have it signed. Keep %s with it. Anybody can check that without the cluster:\n\n  conclave ceremony verify-minutes %[5]s\n",
+				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s (%s). Print %s, and "+
+					"have it signed. Keep %s with it. Anybody can verify that file without the cluster:\n\n  conclave ceremony verify-minutes %[5]s\n",
 					v.Purpose, v.Ceremony, v.Outcome, page, file))
 			})
 		},
@@ -140,7 +141,7 @@ func verifyMinutesCommand(env Env) *cobra.Command {
 						v.Node)
 				}
 			case words == "":
-				err = confirm(env)(cmd.Context(), "The signatures are good. They are of the cluster whose roster has these words:"+
+				err = confirm(env)(cmd.Context(), "The signatures are valid. They come from the cluster whose roster has these words:"+
 					custodian.WordsOf(v.Chain[len(v.Chain)-1])+
 					"\n\nDo a custodian's notes, or \"conclave health\" on one of your nodes, show the same?")
 				if err != nil {
@@ -155,11 +156,12 @@ func verifyMinutesCommand(env Env) *cobra.Command {
 					return err
 				}
 			}
-			rest := "That it took place is"
+			rest := "That the ceremony took place is"
 			if v.Vouched() {
-				rest = "The custodians have signed for people, threshold and nodes. The rest is"
+				rest = "The custodians have signed the names, the threshold and the nodes. The rest is"
 			}
-			return env.PrintText(newMinutesView(v, args[0]), fmt.Sprintf("The minutes are good: %s ceremony %s, %s. %s the word of node %s, which was in roster version %d. A page that was printed of them has this SHA-256:\n\n  %s\n",
+			return env.PrintText(newMinutesView(v, args[0]), fmt.Sprintf("The minutes are good: %s ceremony %s, %s. %s attested only by node "+
+				"%s, which was in roster version %d. A printed page of these minutes must show this SHA-256:\n\n  %s\n",
 				v.Purpose, v.Ceremony, v.Outcome, rest, v.Node, len(v.Chain), v.Sum))
 		},
 	}

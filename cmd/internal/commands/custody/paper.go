@@ -106,7 +106,7 @@ func readPaper(cmd *cobra.Command, env Env, name fsm.CustodianName) (ceremony.Pa
 		return paper, nil
 	}
 	defer terminal.Clear()
-	warn(env.Stderr(), "Type the paper in, line by line, to see that it is right. The first four letters of each word are enough.")
+	warn(env.Stderr(), "Type in the words from the paper, line by line, to check them. The first four letters of each word are enough.")
 	for paper.Next() <= ceremony.PaperLines {
 		line, err := env.Ask(cmd.Context(), fmt.Sprintf("Line %d", paper.Next()))
 		if err != nil {
@@ -149,7 +149,8 @@ func fromPaperCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.PrintText(view, fmt.Sprintf("%s has your share. A paper does not say where the cluster is; your invitation, or a new one, does. Then prove that it works:\n\n"+
+			return env.PrintText(view, fmt.Sprintf("%s has your share. The paper has no addresses of nodes, so add them from your invitation "+
+				"or a new one. Then check that the share works:\n\n"+
 				"  conclave custodian accept %s%s --identity %[1]s\n  conclave ceremony drill --identity %[1]s\n", out, name, custodian.InviteEnding))
 		},
 	}

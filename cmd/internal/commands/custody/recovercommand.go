@@ -38,7 +38,9 @@ func recoverCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover REQUEST --identity FILE",
 		Short: "Take part in a recovery: answer, unseal, appoint the administrator and admit the new nodes",
-		Long: "REQUEST is the file that \"conclave recover --guide\" or \"conclave restore --guide\" writes. A threshold of custodians run " +
+		Long: "Take part in a recovery as a custodian. The operator starts it on a node's machine: with conclave recover if a node has " +
+			"survived, and with conclave restore if only a backup is left.\n\nREQUEST is the file that \"conclave recover --guide\" or " +
+			"\"conclave restore --guide\" writes. A threshold of custodians run " +
 			"this command, and leave it running until it ends.\n\n" +
 			"It shows the request, asks you to confirm the verification words that the operator reads to you, and writes your answer, " +
 			"which you send back. When the first node runs, it gives your share to that node and appoints the administrator. When the new " +

@@ -35,10 +35,11 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a development cluster on this machine",
-		Long: "Run a cluster of real node processes on loopback, with a master key from three demo custodians. Prints\n" +
-			"\"conclave dev: ready\" on stdout when every node has signed; then load DIR/env.sh (administrator) or DIR/user.env.sh (user demo).\n" +
+		Long: "Run a cluster of real node processes on loopback, with a master key from three demo custodians. The command prints\n" +
+			"\"conclave dev: ready\" on stdout when every node can use keys.\n" +
+			"Then load DIR/env.sh (administrator) or DIR/user.env.sh (user demo).\n" +
 			"Whenever it restarts a node, it submits the demo shares again, even after \"conclave seal\".\n" +
-			"A cluster that an older release created is raised to the newest feature level.\n" +
+			"A cluster that an older release created is upgraded, and that release can then no longer start it.\n" +
 			"All secrets are stored unencrypted in DIR/dev-secrets, so never use this cluster for real keys.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -28,7 +28,8 @@ func Command(env *cli.Env) *cobra.Command {
 			"receivers, backups, the archive, and whether a running server uses keys. Also check the cluster and its alerts, " +
 			"using the credentials in the environment. Without a configuration, only the credentials and the cluster are " +
 			"checked.\n\nThe command changes nothing and shows no secrets. You can run it while the server is running or before its first " +
-			"start. Run it as the server's user.\n\nThe exit code is 1 if a check fails or, with --strict, gives a warning. Otherwise it is 0.",
+			"start. Run it as the server's user.\n\nThe exit code is 1 if a check fails or, with --strict, gives a warning. Otherwise it is 0." +
+			"\n\n" + cli.StatusCommands,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" {

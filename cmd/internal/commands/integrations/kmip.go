@@ -151,7 +151,8 @@ func kmipRestore(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore KEY", Short: "Bring back an object that a client has destroyed or an officer has hidden", Args: cobra.ExactArgs(1),
 		Long: `Bring back a destroyed or hidden object, with the same identifier, bytes and attributes. KEY is the name of its key,
-or its identifier. conclave kmip list --destroyed lists such objects.`,
+or its identifier. conclave kmip list --destroyed lists such objects. This command uses no backup; to restore a cluster from one, use
+conclave restore.`,
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key = e.Flags.RequestID, args[0]

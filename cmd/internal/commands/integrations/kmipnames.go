@@ -17,8 +17,8 @@ func kmipFolder(e *cli.Env) *cobra.Command {
 	var unique bool
 	c := &cobra.Command{
 		Use: "folder FOLDER", Short: "Show or set whether a folder demands unique names", Args: cobra.ExactArgs(1),
-		Long: `Show or set whether a folder demands unique names. If it does, no object in it or below it can take the name of another.
-Duplicates that exist already stay: see conclave kmip list --duplicates.`,
+		Long: `Show or set whether a folder demands unique names. If it does, two objects in the folder or below it cannot have the same
+name. Existing duplicates are kept: see conclave kmip list --duplicates.`,
 		Example:           "  conclave kmip folder kmip/orders-db --unique-names",
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -65,7 +65,7 @@ func kmipRename(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RenameObjectRequest{}
 	c := &cobra.Command{
 		Use: "rename KEY NAME", Short: "Change the name by which clients find an object", Args: cobra.ExactArgs(2),
-		Long: `Give an object one name in place of all that it has. Its identifier and bytes stay the same. KEY is the name of its key, as
+		Long: `Replace all the names of an object with one new name. Its identifier and bytes stay the same. KEY is the name of its key, as
 conclave kmip list shows it. A name that another object in the folder has is refused.`,
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -83,7 +83,7 @@ func kmipHide(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ChangeObjectRequest{Hide: true}
 	c := &cobra.Command{
 		Use: "hide KEY", Short: "Hide an object from all clients, and keep its material", Args: cobra.ExactArgs(1),
-		Long: `Hide an object from all clients: Locate no longer returns it, and Get fails. Its material and its state stay, and
+		Long: `Hide an object from all clients: Locate no longer returns it, and Get fails. The object keeps its material and its state, and
 conclave kmip restore brings it back. KEY is the name of its key, as conclave kmip list shows it.`,
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {

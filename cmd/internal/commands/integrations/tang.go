@@ -47,7 +47,8 @@ func tangCreate(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create the Tang keys of one machine, and print its URL", Args: cobra.ExactArgs(1),
 		Long: `Create the two keys of a machine: tang/NAME unlocks its disks, and tang/NAME/advertisement signs the public keys. Tang has no
-login, so the keys serve nothing else, and answer only the networks given here. conclave tang update changes them.`,
+login, so the keys can be used for nothing else, and only from the networks that you give here. To change the networks, use conclave
+tang update.`,
 		Example: "  conclave tang create db1 --from 10.1.2.0/24", ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			name, err := tangKeyOf(args[0])
@@ -99,9 +100,10 @@ func createTang(ctx context.Context, c *client.Client, name, class string, netwo
 func tangUpdate(e *cli.Env) *cobra.Command {
 	var networks []string
 	c := &cobra.Command{
-		Use: "update NAME --from NETWORK", Short: "Replace the networks that a machine's Tang keys answer", Args: cobra.ExactArgs(1),
-		Long: `Replace the networks that both keys of a machine answer. The keys stay the same, so no disk needs to be bound again. To renumber
-a network, name the old and the new one until the machine has moved.`,
+		Use: "update NAME --from NETWORK", Short: "Replace the networks from which a machine's Tang keys can be used", Args: cobra.ExactArgs(1),
+		Long: `Replace the networks from which a machine's two keys can be used. The keys stay the same, so no disk needs to be bound again.
+To renumber
+a network, list both the old and the new network until the machine has moved.`,
 		Example: "  conclave tang update db1 --from 10.1.2.0/24,10.7.0.0/24", ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			name, err := tangKeyOf(args[0])

@@ -27,7 +27,13 @@ import (
 )
 
 func classCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "class", Short: "Manage classes, which are named sets of rules for keys"}
+	c := &cobra.Command{
+		Use: "class", Short: "Manage classes, which are named sets of rules for keys",
+		Long: `Manage classes, which are named sets of rules for keys. See conclave help classes.
+
+A class's approval rules (--approval) apply only to its keys. To require approval in the whole cluster, use conclave request require.
+conclave request rules lists the rules of both kinds.`,
+	}
 	c.AddCommand(classCreate(e), classGet(e), classList(e), classUpdate(e), classDelete(e))
 	return c
 }
@@ -115,7 +121,7 @@ func (f *controlFlags) class(e *cli.Env, cmd *cobra.Command, c *client.Client, n
 func classUpdate(e *cli.Env) *cobra.Command {
 	flags := &controlFlags{}
 	dryRun, reason := false, ""
-	c := cli.NameArg(e, cli.ClassNames, "update", "Change the controls of a class and its keys; lowering needs approval", func(
+	c := cli.NameArg(e, cli.ClassNames, "update", "Change the controls of a class and its keys; weakening one needs approval", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) error {
 		class, err := flags.class(e, cmd, c, name, name)

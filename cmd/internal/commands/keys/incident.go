@@ -27,7 +27,7 @@ func lockdownCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "lockdown", Short: "Suspend all keys with a given class, label or owner at once"}
 	columns := []cli.Column{cli.At("keys"), cli.At("since"), {Title: "BY", Value: cli.Who("by")}, cli.At("reason")}
 	c.AddCommand(
-		lockdownOrder(e, "start", "Suspend matching keys, including future ones; in force on every node on return",
+		lockdownOrder(e, "start", "Suspend the matching keys on every node, including keys that are created later",
 			(*client.Client).StartLockdown),
 		lockdownOrder(e, "lift", "Lift a lockdown, with approval; each key returns to its own state", (*client.Client).LiftLockdown),
 		&cobra.Command{

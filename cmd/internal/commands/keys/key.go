@@ -87,7 +87,8 @@ func keyGet(e *cli.Env) *cobra.Command {
 		warnOfTwins(e, reply)
 		return e.Show(reply, err)
 	})
-	c.Long = c.Short + ".\n\n" +
+	c.Long = c.Short + ". For a wallet's limits and pending transfers, use conclave wallet show. " +
+		"For a CA's certificates and templates, use conclave ca show.\n\n" +
 		`Nodes report a key's first use to each other within seconds, and later uses every 15 minutes. LAST USED therefore shows "in the ` +
 		`last 3m" if the last known use was 3 minutes ago and there may have been others since. With -o json, last_used_at is the time of ` +
 		"the last known use.\n\n" +
@@ -289,7 +290,7 @@ func keySetClass(e *cli.Env) *cobra.Command {
 	req := &vaultpb.SetKeyClassRequest{}
 	dryRun := false
 	c := &cobra.Command{
-		Use: "set-class NAME CLASS", Short: "Move a key to another class; lowering a control needs approval", Args: cobra.ExactArgs(2),
+		Use: "set-class NAME CLASS", Short: "Move a key to another class; a class with weaker controls needs approval", Args: cobra.ExactArgs(2),
 		ValidArgsFunction: e.Completing(cli.KeyThenClass),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if dryRun {

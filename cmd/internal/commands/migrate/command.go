@@ -19,7 +19,8 @@ func Command(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "migrate --from old.yaml --config new.yaml (--out REQUEST | --answer FILE …)",
 		Short: "Move a cluster of release 0.1 to this release",
-		Long: `Reads the data directory of one stopped node of release 0.1, and makes a new node the first one of the same cluster.
+		Long: `Read the data directory of one stopped node of release 0.1, and create from it the first node of the same cluster on this
+release.
 A threshold of custodians must sign the request and give their shares. The former data directory is not modified.
 
   conclave migrate --from old/n1.yaml --config n1.yaml --out request.txt

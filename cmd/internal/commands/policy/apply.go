@@ -35,8 +35,9 @@ func applyCommand(e *cli.Env) *cobra.Command {
 	a := &applier{env: e}
 	c := &cobra.Command{
 		Use: "apply", Short: "Create and update keys and the policy from a YAML file", Args: cobra.NoArgs,
-		Long: `Create and update keys and the policy from a YAML file. The command shows its plan and asks for confirmation. It restricts before
-it widens. A change that needs approval opens a request, and the command exits with code 5. If you run it again, it makes only the
+		Long: `Create and update keys and the policy from a YAML file. The command shows its plan and asks for confirmation. It makes the
+changes that restrict access before those that widen it. A change that needs approval opens a request, and the command exits with code
+5. If you run it again, it makes only the
 remaining changes.
 
 It never destroys a key, and does not change keys or sections that the file omits. A change that takes a key out of a lockdown is

@@ -17,14 +17,16 @@ func HealthCommand(env *cli.Env) *cobra.Command {
 		Long: `Check the health of the local server that uses this configuration file, over a Unix socket in its data directory.
 
   --service node      it is up and in contact with the cluster, sealed or not (default; for supervisors)
-  --service unsealed  and custodians have unsealed it; if not: exit code 7
-  --service serving   and it uses keys now (for load balancers)
+  --service unsealed  it is also unsealed; if not, the exit code is 7
+  --service serving   it also serves keys now (for load balancers)
 
 The command also reports whether the disk or the usage log is nearly full and whether the archive is behind, and shows the
 fingerprint of the node's keys. Custodians compare it before they sign a roster with this node (conclave ceremony roster --admit).
 While shares are being dealt, it shows the ceremony's verification words, which custodians also compare.
 
-Exit codes: 0 healthy, 6 unhealthy or no response, 7 sealed.`,
+Exit codes: 0 healthy, 6 unhealthy or no response, 7 sealed.
+
+` + cli.StatusCommands,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := nodesocket.CheckService(service); err != nil {

@@ -21,7 +21,8 @@ func RecoverCommand() *cobra.Command {
 		Short: "Recover a cluster from one surviving node after it has lost its quorum",
 		Long: `Use this command when more than half of the nodes are permanently lost, so that no leader can be elected. One surviving node
 continues alone with the data on its disk, once a threshold of custodians have signed the request. Stop that node's server first. If
-all disks are lost, use conclave restore.
+no node's disk is left, use conclave restore. Run both on a node's machine; the custodians take part with conclave ceremony recover.
+To take only a wallet's private key from a backup, use conclave wallet recover.
 
 ` + guideHelp + `
 

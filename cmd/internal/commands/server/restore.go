@@ -27,8 +27,10 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 		Use:   "restore BACKUP --config node.yaml (--reason TEXT (--guide DIR | --out REQUEST) | --answer FILE …)",
 		Short: "Restore a cluster from a backup",
 		Long: `Use this command when no node is left from which you could recover the cluster (conclave recover). One new node starts from
-a backup, once a threshold of custodians have signed the request and contributed their shares. Only their shares can open the
-backup.
+a backup, once a threshold of custodians have signed the request and contributed their shares. Only their shares can open the backup.
+
+Run this command on the new node's machine; the custodians take part with conclave ceremony recover. To take only a wallet's private
+key from a backup, use conclave wallet recover. To bring back a KMIP object in a running cluster, use conclave kmip restore.
 
 ` + guideHelp + " " + draftHelp + `
 
@@ -46,11 +48,12 @@ records such changes. It is read automatically, so keep the two files together. 
 export of the lifecycle log (conclave log export), or what is left of a node's data directory.
 
 Keys that were made after a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
-and brings the whole state forward to the time when it was written. A rehearsal reads neither file, unless you pass a copy with --log.
+and the cluster is then restored as it was when that file was written. A rehearsal reads neither file, unless you pass a copy with --log.
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
 keys are also held until an administrator releases them. To avoid that, use --complete, but only if you know that the sources
-contain every revocation. What wallets signed according to a log export or a data directory counts against their limits.
+contain every revocation. If a log export or a data directory shows that a wallet signed transfers after the backup, they count
+against the wallet's limits.
 
 The restore names the keys that are lost, and those that need a release even with --complete: wallets, and keys with a usage limit.
 

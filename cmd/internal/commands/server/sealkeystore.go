@@ -17,7 +17,7 @@ func sealKeystoreCommand() *cobra.Command {
 		Short: "Seal the embedded token's keystore to a TPM or a PKCS #11 device",
 		Long: "Rewrite the node's keystore so that it opens only with both the PIN and the device in hsm.soft.sealed_by.\n" +
 			"Add that setting and restart the node first. Then run this command as the user that runs the node, which keeps serving.\n" +
-			"The cluster must be at feature level 2. If the command is interrupted, the keystore still opens, and you can run it again.\n\n" +
+			"If the command is interrupted, the keystore still opens, and you can run it again.\n\n" +
 			"You can move the keystore to another device later, but not back to a PIN alone.\n" +
 			"If the device fails, do not restart the node: fix or replace the device, then run this command.\n" +
 			"See: conclave help sealed-keystore",

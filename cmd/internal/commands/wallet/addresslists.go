@@ -30,8 +30,8 @@ func addressListCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "address-list [NAME]", Short: "List the address lists, or print the addresses of one", Args: cobra.MaximumNArgs(1),
 	}
-	c.Long = `List the address lists that you may see, or print the addresses of one, sorted and one to a line. A request for a large change
-has a SHA-256: it is that of the output with --staged.`
+	c.Long = `List the address lists that you may see, or print the addresses of one, sorted and one to a line. An approval request for a
+large change shows a SHA-256. To check it, hash the output of --staged.`
 	c.Flags().BoolVar(&staged, "staged", false, "print the addresses of the change that is staged")
 	return access.AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if len(args) == 0 && staged {
@@ -107,7 +107,8 @@ func setAddressListCommand(e *cli.Env) *cobra.Command {
 	c.Long = `Create, change or delete an address list. Wallets name it in allow_lists or deny_lists; see conclave help wallet-rules.
 
 Denying an address, or removing one from an allow list, takes effect at once, like a revocation. The opposite needs the approvers of every
-wallet that uses the list, and exits with code 5 until they agree; then run the command again. It applies the first kind of change first.`
+wallet that uses the list, and exits with code 5 until they agree; then run the command again. If a change does both, the restriction
+is applied first.`
 	c.Example = "  conclave wallet set-address-list sanctions --kind deny --chain ethereum \\\n    --file sdn.txt"
 	f := c.Flags()
 	f.StringVar(&l.Kind, "kind", "", "of a new list: `allow` or deny")

@@ -88,7 +88,7 @@ func historyCommand(e *cli.Env) *cobra.Command {
 		})
 	c.Long = `List everything that a wallet has signed, oldest first, for reconciliation with the chain. A signature cannot be recalled, so
 each transaction can still be mined until another one has used its nonce or one of its inputs. On Tron and Solana, it can be
-mined until it expires. The open allowances follow.`
+mined until it expires. The open allowances are listed after the transactions.`
 	pages.Flags(c)
 	sheet = cli.NewListing(e, c, sheetColumns, sheetColumns)
 	c.Flags().Lookup("csv").Usage = "print all of it as CSV, with a row for each input, payment, change and fee"

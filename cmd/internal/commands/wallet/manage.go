@@ -39,11 +39,13 @@ func listCommand(e *cli.Env) *cobra.Command {
 }
 
 func showCommand(e *cli.Env) *cobra.Command {
-	return forApprovers(e, "show", "Show a wallet, what is left of its limits, and its pending transfers",
+	show := forApprovers(e, "show", "Show a wallet, what is left of its limits, and its pending transfers",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
 			reply, err := c.GetWallet(cmd.Context(), &vaultpb.GetWalletRequest{Name: name})
 			return showWallet(e, reply, err)
 		})
+	show.Long = show.Short + ". For the state, labels and class of the wallet's key, use conclave key show."
+	return show
 }
 
 func showWallet(e *cli.Env, reply *vaultpb.WalletReply, err error) error {
@@ -179,7 +181,8 @@ func setRulesCommand(e *cli.Env) *cobra.Command {
 		return showWallet(e, reply, err)
 	})
 	c.Long = `Replace a wallet's rules. Rules that are provably tighter take effect like a revocation: when the command returns, no node
-signs under the old ones. Any other change needs the wallet's approvers, and exits with code 5. What was spent goes on counting.`
+signs under the old ones. Any other change needs the wallet's approvers, and exits with code 5. Amounts that were already spent count
+against the new limits.`
 	c.Flags().StringVar(&path, "rules", "", "`file` with all of the new rules, in YAML or JSON; - is stdin")
 	cli.Required(c, "rules")
 	cli.WhyFlag(c, &req.Reason, false)

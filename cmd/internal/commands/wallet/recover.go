@@ -35,7 +35,8 @@ no cluster, only a backup and the answers of a threshold of custodians:
   conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
   conclave wallet recover monday.backup treasury/hot --config spare.yaml --answer alice.answer --answer bob.answer --out keys.json
 
-The file is not encrypted, and no rule or limit binds anyone who has it. See conclave help wallet-recovery.`,
+The file is not encrypted, and no rule or limit binds anyone who has it. To bring back the whole cluster instead, use conclave recover
+or conclave restore. See conclave help wallet-recovery.`,
 		Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error { return flags.run(e, cmd, args[0], args[1:]) },
 	}

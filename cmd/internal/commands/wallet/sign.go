@@ -123,7 +123,7 @@ An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction i
 raw_data_hex, and is printed in hex. A Solana transaction or its message is in binary, base64, base58 or hex, and is printed in base64.
 
 It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. You can always run it
-again: the same transaction counts once. On Tron and Solana, one that you have built again is another payment.`
+again: the same transaction counts once. On Tron and Solana, a rebuilt transaction is another payment.`
 	flags.add(c)
 	c.Flags().StringVar(&reason, "reason", "", "reason to show to approvers, if the transfer needs them")
 	c.Flags().StringVar(&out, "out", "", "output `file`, in which a PSBT is binary")

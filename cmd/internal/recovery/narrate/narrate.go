@@ -104,21 +104,21 @@ func Next(w io.Writer, begun *recovery.Begun) {
 	now, r := begun.State, begun.Request
 	say(w, "Epoch %d has begun on node %s. Next:", now.Cluster().Epoch, r.Node().ID)
 	say(w, "  conclave server --config FILE                       # here, as usual")
-	say(w, "  conclave unseal --identity FILE            # %d custodians", r.Roster().Threshold)
+	say(w, "  conclave unseal --identity FILE                     # %d custodians", r.Roster().Threshold)
 	if now.AdministratorsUntil(now.Time()).IsZero() {
-		say(w, "  conclave ceremony appoint --request FILE            # custodians: an administrator")
+		say(w, "  conclave ceremony appoint --request FILE            # custodians: appoint an administrator")
 	}
 	if !r.Begin.Complete {
-		say(w, "  conclave client-cert revoke --role user --name NAME         # the administrator: repeat revocations that were lost")
+		say(w, "  conclave client-cert revoke --role user --name NAME # the administrator: repeat revocations that were lost")
 	}
 	if now.Cluster().Hold != nil {
-		say(w, "  conclave key release                                # the administrator: keys that were not revoked")
+		say(w, "  conclave key release                                # the administrator: release the keys that were not revoked")
 	}
 	if r.Begin.Newcomer != nil {
-		say(w, "  rm *.answer                                         # all copies too: with this disk and PIN they open every key")
+		say(w, "  rm *.answer                                         # and all copies: with this disk and PIN, they open every key")
 	}
 	say(w, "  conclave node token NAME                            # others join; move their old data directories aside")
-	say(w, "  conclave ceremony roster --admit NAME --identity FILE   # custodians: so that these serve, too")
+	say(w, "  conclave ceremony roster --admit NAME --identity FILE   # custodians: admit the new nodes")
 }
 
 // Migrated says what is to be done after a migration.
