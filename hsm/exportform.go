@@ -30,5 +30,15 @@ func ParseExportForm(name string) (Form, error) {
 	return "", fmt.Errorf("%w: a form of wrapping %.64q; there are %v", ErrInput, name, ExportFormNames())
 }
 
+// Name is the short name, which users type and messages show. The API and the log have the long one.
+func (f Form) Name() string {
+	for _, known := range exportForms {
+		if known.form == f {
+			return known.name
+		}
+	}
+	return string(f)
+}
+
 // Implied reports whether a recipient gets this form without asking for it, by the type of its key.
 func (f Form) Implied() bool { return f == FormRSA || f == FormECDH }

@@ -70,7 +70,7 @@ func ParseRecipient(spki []byte, form Form) (Recipient, error) {
 		r.form = form
 	}
 	if form != "" && form != r.form {
-		return Recipient{}, fmt.Errorf("%w: the recipient's key is for the form %s, not %.64s", ErrInput, r.form, form)
+		return Recipient{}, fmt.Errorf("%w: the recipient's key is for the form %s, not %.64s", ErrInput, r.form.Name(), form.Name())
 	}
 	return r, nil
 }
@@ -112,7 +112,7 @@ func (r Recipient) PublicKey() []byte { return bytes.Clone(r.spki) }
 // Takes returns ErrInput if the recipient's form cannot carry a key of the algorithm.
 func (r Recipient) Takes(a Algorithm) error {
 	if r.form == FormOAEP && a.Asymmetric() {
-		return fmt.Errorf("%w: the form %s carries only AES and HMAC keys, not %s", ErrInput, r.form, a)
+		return fmt.Errorf("%w: the form %s carries only AES and HMAC keys, not %s", ErrInput, r.form.Name(), a)
 	}
 	return nil
 }

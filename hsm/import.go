@@ -44,7 +44,7 @@ func NoImport(t Token) error {
 // NotUnwrapped is the one error for material that an import key does not open, whichever layer failed.
 func NotUnwrapped(form Form) error {
 	return fmt.Errorf("%w: the material cannot be unwrapped: it is damaged, or it was not wrapped to this import key in the form %s",
-		ErrInput, form)
+		ErrInput, form.Name())
 }
 
 // AppendPublicKey appends the public key of a wrapped private key, as PEM. That way one file and one field carry an import, and
@@ -77,7 +77,8 @@ func NeedsPublicKey(a Algorithm, imported []byte) error {
 		return err
 	}
 	return fmt.Errorf("%w: a PKCS #11 device cannot compute the public key of %s, and it is not appended to the wrapped key; "+
-		"use conclave key import --plain-file, or conclave key wrap-for-import", ErrInput, a)
+		"use conclave key import --plain-file, or conclave key wrap-for-import with the whole import key file, including its first line "+
+		"(\"Wrap as ...\")", ErrInput, a)
 }
 
 // Imports returns ErrUnsupported, with what the token lacks, unless it can import keys of the algorithm.

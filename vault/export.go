@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -39,6 +40,11 @@ type exportQuery struct {
 	Version   fsm.Version      `cbor:"version"`
 	Recipient []byte           `cbor:"recipient"` // DER SubjectPublicKeyInfo
 
+	// Door, Address and CallID are those of the client's call, for the usage log of the node that is asked.
+	Door    string `cbor:"door,omitempty"`
+	Address string `cbor:"address,omitempty"`
+	CallID  string `cbor:"call_id,omitempty"`
+
 	// These are empty below cloudLevel, because an older node would ignore them.
 	Form        hsm.Form  `cbor:"form,omitempty"` // empty: implied by the recipient's key
 	Cloud       fsm.Cloud `cbor:"cloud,omitempty"`
@@ -70,6 +76,8 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err == nil || !errors.Is(err, hsm.ErrUnsupported) {
 		return out, err
 	}
+	call := usage.CallOf(ctx)
+	q.Door, q.Address, q.CallID = call.Door, call.Address, call.RequestID
 	if out, err = control.AskOthers[Exported](ctx, ks.plane, ks.plane.AskTimeout(), kindExport, q, err); err != nil {
 		return Exported{}, err
 	}
@@ -77,6 +85,11 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 		return Exported{}, err
 	}
 	return out, nil
+}
+
+// exportForPeer is exportHere for a client that has called another node.
+func (ks *Keys) exportForPeer(ctx context.Context, q exportQuery) (Exported, error) {
+	return ks.exportHere(usage.WithCall(ctx, &usage.Call{Door: q.Door, Address: q.Address, RequestID: q.CallID}), q)
 }
 
 // exportHere is the side of the node whose token wraps. The guard authorises by this node's state.

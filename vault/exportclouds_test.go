@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
@@ -49,8 +50,13 @@ func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
 	w.must(err)
 	export := vault.Export{Name: "pan", Recipient: w.recipientIn(hsm.FormOAEP, &private.PublicKey), Cloud: fsm.CloudAWS, Destination: "a"}
 	id := vaulttest.Request()
-	out, err := device.Keys.Export(t.Context(), w.Admin, id, export)
+	call := usage.Call{Door: "grpc", Address: "192.0.2.7:4000"}
+	out, err := device.Keys.Export(usage.WithCall(t.Context(), &call), w.Admin, id, export)
 	w.must(err)
+	page, err := device.Uses.List(t.Context(), w.Admin, vault.UseFilter{Node: out.Node, Key: "pan"}, "", 10)
+	if err != nil || len(page.Uses) != 1 || page.Uses[0].Address != call.Address || page.Uses[0].Door != call.Door {
+		t.Errorf("the exporting node recorded %+v, %v", page.Uses, err)
+	}
 	secret, err := rsa.DecryptOAEP(sha256.New(), nil, private, out.Wrapped, nil)
 	w.must(err)
 	w.wantSecret(device, "pan", 1, secret)
@@ -62,7 +68,7 @@ func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
 	_, err = device.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
 	w.must(err)
 	_, err = device.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
-	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "OAEP only with SHA-1") {
+	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "OAEP only with SHA-1") || strings.Contains(err.Error(), " now") {
 		t.Errorf("no node has the form: %v", err)
 	}
 	// Only the log entry uses up an approval.

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -68,22 +70,64 @@ func (ks *Keys) CreateImportKey(ctx context.Context, c policy.Principal, name fs
 	return k, err
 }
 
-// CreateAnyImportKey is CreateImportKey for a client that can wrap for every token, so that this node's device can be used.
-// A soft token uses the form.
+// CreateAnyImportKey is CreateImportKey for a client that can wrap for a device, so devices are asked before soft tokens. A device chooses
+// the form if it is empty or hsm.FormECDH, which no device has.
 func (ks *Keys) CreateAnyImportKey(
 	ctx context.Context, c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form,
 ) (ImportKey, error) {
 	return ks.importKeyAnywhere(ctx, importKeyQuery{
-		Caller: c, Name: name, Algorithm: alg, Form: cmp.Or(form, hsm.FormRSA), InDevice: true, AnyForm: true,
+		Caller: c, Name: name, Algorithm: alg, Form: cmp.Or(form, hsm.FormRSA), InDevice: true, AnyForm: form == "" || form == hsm.FormECDH,
 	})
 }
 
+// importKeyAnywhere asks one node after another, until one makes the import key or gives a refusal that every node would give.
 func (ks *Keys) importKeyAnywhere(ctx context.Context, q importKeyQuery) (ImportKey, error) {
-	k, err := ks.importKeyHere(ctx, q)
-	if err == nil || !control.TryAnother(err) {
-		return k, err
+	nodes, devices := ks.importers(q.InDevice)
+	var failures []error
+	for _, node := range nodes {
+		k, err := ks.importKeyOn(ctx, node, q)
+		if err == nil && !k.InDevice && len(devices) > 0 {
+			k.Warning = fmt.Sprintf("node %s has a soft token, so it will unwrap the key in its memory", k.Node)
+			if q.InDevice && len(failures) >= len(devices) {
+				k.Warning += "; no device can import it: " + strings.ReplaceAll(errors.Join(failures[:len(devices)]...).Error(), "\n", "; ")
+			}
+		}
+		if err == nil || !control.TryAnother(err) {
+			return k, err
+		}
+		failures = append(failures, fmt.Errorf("node %s: %w", node, err))
 	}
-	return control.AskOthers[ImportKey](ctx, ks.plane, importKeyTime, kindImportKey, q, fmt.Errorf("node %s: %w", ks.plane.Node, err))
+	return ImportKey{}, control.NoNodeCan(failures)
+}
+
+// importers returns this node and the other serving nodes in the order of asking, and those among them that have a PKCS #11 device.
+func (ks *Keys) importers(devicesFirst bool) (nodes, devices []fsm.NodeID) {
+	nodes = []fsm.NodeID{ks.plane.Node}
+	if ks.token.Info().Opaque {
+		devices = []fsm.NodeID{ks.plane.Node}
+	}
+	for _, n := range ks.plane.State().Nodes() {
+		if n.ID == ks.plane.Node || n.DrainedAt != 0 {
+			continue
+		}
+		nodes = append(nodes, n.ID)
+		if protection.Of(n.Device.HSM) == protection.KeysInDevice {
+			devices = append(devices, n.ID)
+		}
+	}
+	if devicesFirst {
+		nodes = slices.Concat(devices, slices.DeleteFunc(nodes, func(n fsm.NodeID) bool { return slices.Contains(devices, n) }))
+	}
+	return nodes, devices
+}
+
+func (ks *Keys) importKeyOn(ctx context.Context, node fsm.NodeID, q importKeyQuery) (ImportKey, error) {
+	if node == ks.plane.Node {
+		return ks.importKeyHere(ctx, q)
+	}
+	ctx, cancel := context.WithTimeout(ctx, importKeyTime)
+	defer cancel()
+	return control.Ask[ImportKey](ctx, ks.plane, node, kindImportKey, q)
 }
 
 // mayImport: whoever gets an open import key is asked again when he names the key.
@@ -125,7 +169,7 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	}
 	key, err := ks.newImportKey(ctx, q)
 	if err != nil {
-		return ImportKey{}, fmt.Errorf("making an import key on node %s (%s): %w", ks.plane.Node, ks.model, err)
+		return ImportKey{}, fmt.Errorf("making an import key: %w", err)
 	}
 	h := &heldImport{
 		ImportKey: ImportKey{

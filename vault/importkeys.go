@@ -38,13 +38,14 @@ type ImportKey struct {
 	ExpiresAt time.Time     `cbor:"expires_at"`
 	Index     uint64        `cbor:"index"`               // of that node's state when it was made
 	InDevice  bool          `cbor:"in_device,omitempty"` // see hsm.Info.Opaque
+	Warning   string        `cbor:"-"`                   // set if a soft token holds it although the cluster has a device
 }
 
 // fits refuses material that is certain to fail, before the import key is spent on it.
 func (k ImportKey) fits(q importQuery) error {
 	if q.Form != "" && q.Form != k.Form {
 		return fmt.Errorf("%w: the import key takes the form %s, but the material is wrapped as %s; wrap it again with that hash "+
-			"(hash_function in Vault's API), or use conclave key import", control.ErrInvalid, k.Form, q.Form)
+			"(hash_function in Vault's API), or use conclave key import", control.ErrInvalid, k.Form.Name(), q.Form.Name())
 	}
 	if k.InDevice {
 		return hsm.NeedsPublicKey(q.Algorithm, q.Wrapped)

@@ -40,7 +40,7 @@ func (ks *Keys) answerPeers() {
 	control.HandleClient(ks.plane, kindImport, ks.importHere)
 	control.HandleClient(ks.plane, kindImportKey, ks.importKeyHere)
 	control.HandleClient(ks.plane, kindOpenKey, ks.imports.open)
-	control.HandleClient(ks.plane, kindExport, ks.exportHere)
+	control.HandleClient(ks.plane, kindExport, ks.exportForPeer)
 }
 
 // maxRotateTries bounds how often a rotation that lost a race for its version number is tried again.

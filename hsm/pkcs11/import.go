@@ -199,7 +199,11 @@ func (k *importKey) blame(a *algorithm, err error) error {
 		return err
 	}
 	k.session.token.log.Debug("the device refused imported material", "algorithm", a.id, "err", err)
-	return fmt.Errorf("%w; or it is not a key for %s, or an appended public key does not belong to it", hsm.NotUnwrapped(k.Form()), a.id)
+	cause := "it is not a key for " + string(a.id)
+	if a.isPair() {
+		cause += " in PKCS #8 DER (openssl pkcs8 -topk8 -nocrypt -outform DER), or an appended public key does not belong to it"
+	}
+	return fmt.Errorf("%w, which the first line of the import key's file names; or %s", hsm.NotUnwrapped(k.Form()), cause)
 }
 
 // withImported unwraps both layers of wrapped, and lends the key to f. It destroys the key and the temporary AES key on every path.

@@ -29,7 +29,7 @@ func (trials oaepTrials) forms() []string {
 	forms := []string{}
 	for i, err := range trials {
 		if err == nil {
-			forms = append(forms, string(oaepHashes[i].form))
+			forms = append(forms, oaepHashes[i].form.Name())
 		}
 	}
 	return forms
@@ -48,10 +48,10 @@ func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
 		}
 	}
 	if missing == nil {
-		missing = faults{fmt.Errorf("the form %s is not available on PKCS #11 devices, which need an RSA key", form)}
+		missing = faults{fmt.Errorf("the form %s is not available on PKCS #11 devices, which need an RSA key", form.Name())}
 	}
 	if forms := trials.forms(); len(forms) > 0 {
-		return oaepHash{}, fmt.Errorf("%w; this device has --form %s", missing, forms[0])
+		return oaepHash{}, fmt.Errorf("%w; this device has the form %s", missing, forms[0])
 	}
 	return oaepHash{}, missing
 }

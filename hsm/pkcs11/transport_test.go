@@ -158,7 +158,7 @@ func TestAMasterStoredByAnEarlierRelease(t *testing.T) {
 }
 
 func TestAMissingFormIsNamed(t *testing.T) {
-	for mode, want := range map[string]string{"KEY_WRAP=0x210A": "--form " + string(hsm.FormRSASHA1), "NO_OAEP": "CKR_MECHANISM_INVALID"} {
+	for mode, want := range map[string]string{"KEY_WRAP=0x210A": "has the form rsa-aes-sha1", "NO_OAEP": "CKR_MECHANISM_INVALID"} {
 		t.Run(mode, func(t *testing.T) {
 			token, _ := createOn(t, withManners(t, mode))
 			importInto(t, token, 1, nil)

@@ -33,7 +33,7 @@ func (s keysServer) CreateImportKey(ctx context.Context, r *vaultpb.CreateImport
 		return &vaultpb.ImportKeyReply{
 			Id: k.ID, Node: string(k.Node), Name: string(k.Name), Algorithm: string(k.Algorithm), Form: string(k.Form),
 			PublicKey: hsm.PublicKeyPEM(k.PublicKey), ExpiresAt: timestamppb.New(k.ExpiresAt), Index: k.Index,
-			Fingerprint: fsm.Fingerprint(sha256.Sum256(k.PublicKey)).String(), InDevice: k.InDevice,
+			Fingerprint: fsm.Fingerprint(sha256.Sum256(k.PublicKey)).String(), InDevice: k.InDevice, Warning: k.Warning,
 		}, nil
 	})
 }

@@ -80,7 +80,7 @@ func (c *Client) SetKeyClass(ctx context.Context, in *vaultpb.SetKeyClassRequest
 	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_SetKeyClass_FullMethodName, in, opts)
 }
 
-// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that handles the call.
+// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that the reply names.
 // It is destroyed after the import, after an hour, or when the node seals or restarts.
 func (c *Client) CreateImportKey(ctx context.Context, in *vaultpb.CreateImportKeyRequest, opts ...grpc.CallOption) (*vaultpb.ImportKeyReply, error) {
 	return invoke[vaultpb.ImportKeyReply](ctx, c, vaultpb.Keys_CreateImportKey_FullMethodName, in, opts)

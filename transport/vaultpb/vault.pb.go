@@ -398,8 +398,8 @@ type CreateImportKeyRequest struct {
 	// How the material will be wrapped: a value of ImportKeyReply.form, or the short names rsa-aes, rsa-aes-sha1 or ecdh. If it is empty, the
 	// form is rsa-aes, unless only a device without SHA-256 in OAEP can import.
 	Form string `protobuf:"bytes,3,opt,name=form,proto3" json:"form,omitempty"`
-	// The client follows the reply's form and in_device, so the node that is called can use its PKCS #11 device, and form is only a wish.
-	// Without this, a node with the soft token is preferred.
+	// The client follows the reply's form and in_device, so nodes with a PKCS #11 device are asked first. A device chooses the form if form
+	// is empty or ecdh. Without any_form, nodes with the soft token are asked first.
 	AnyForm       bool `protobuf:"varint,4,opt,name=any_form,json=anyForm,proto3" json:"any_form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,7 +481,8 @@ type ImportKeyReply struct {
 	Fingerprint string `protobuf:"bytes,9,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// A PKCS #11 device unwraps the material. It cannot compute the public key of an elliptic-curve key, so append that to the wrapped
 	// bytes, as a PEM block of the type PUBLIC KEY.
-	InDevice      bool `protobuf:"varint,10,opt,name=in_device,json=inDevice,proto3" json:"in_device,omitempty"`
+	InDevice      bool   `protobuf:"varint,10,opt,name=in_device,json=inDevice,proto3" json:"in_device,omitempty"`
+	Warning       string `protobuf:"bytes,11,opt,name=warning,proto3" json:"warning,omitempty"` // set if the material will be unwrapped in a node's memory, although the cluster has a PKCS #11 device
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +585,13 @@ func (x *ImportKeyReply) GetInDevice() bool {
 		return x.InDevice
 	}
 	return false
+}
+
+func (x *ImportKeyReply) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type ImportKeyRequest struct {
@@ -28603,7 +28611,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12\x12\n" +
 	"\x04form\x18\x03 \x01(\tR\x04form\x12\x19\n" +
-	"\bany_form\x18\x04 \x01(\bR\aanyForm\"\xa9\x02\n" +
+	"\bany_form\x18\x04 \x01(\bR\aanyForm\"\xc3\x02\n" +
 	"\x0eImportKeyReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -28617,7 +28625,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\x12 \n" +
 	"\vfingerprint\x18\t \x01(\tR\vfingerprint\x12\x1b\n" +
 	"\tin_device\x18\n" +
-	" \x01(\bR\binDevice\"\xf7\x01\n" +
+	" \x01(\bR\binDevice\x12\x18\n" +
+	"\awarning\x18\v \x01(\tR\awarning\"\xf7\x01\n" +
 	"\x10ImportKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1d\n" +

@@ -95,7 +95,7 @@ type KeysClient interface {
 	// SetKeyClass moves a key to another class. Moving to a stricter class is a restriction and needs no approval; moving to a weaker class
 	// needs approval.
 	SetKeyClass(ctx context.Context, in *SetKeyClassRequest, opts ...grpc.CallOption) (*KeyReply, error)
-	// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that handles the call.
+	// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that the reply names.
 	// It is destroyed after the import, after an hour, or when the node seals or restarts.
 	CreateImportKey(ctx context.Context, in *CreateImportKeyRequest, opts ...grpc.CallOption) (*ImportKeyReply, error)
 	// ImportKey creates a key from external key material that the client has wrapped with an import key. Any node accepts the call.
@@ -349,7 +349,7 @@ type KeysServer interface {
 	// SetKeyClass moves a key to another class. Moving to a stricter class is a restriction and needs no approval; moving to a weaker class
 	// needs approval.
 	SetKeyClass(context.Context, *SetKeyClassRequest) (*KeyReply, error)
-	// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that handles the call.
+	// CreateImportKey creates a one-time key pair for importing one key. The private key stays in the HSM of the node that the reply names.
 	// It is destroyed after the import, after an hour, or when the node seals or restarts.
 	CreateImportKey(context.Context, *CreateImportKeyRequest) (*ImportKeyReply, error)
 	// ImportKey creates a key from external key material that the client has wrapped with an import key. Any node accepts the call.

@@ -176,6 +176,7 @@ func AskAll[A any](ctx context.Context, p *Plane, s *fsm.State, query func(conte
 
 // AskOthers asks the other nodes, one after another, for what failed here, and waits for each at most that long. It stops at a refusal that every node would give.
 func AskOthers[A any](ctx context.Context, p *Plane, each time.Duration, kind string, question any, failed error) (A, error) {
+	failures := []error{failed}
 	for _, n := range p.State().Nodes() {
 		if n.ID == p.Node || n.DrainedAt != 0 {
 			continue
@@ -186,10 +187,18 @@ func AskOthers[A any](ctx context.Context, p *Plane, each time.Duration, kind st
 		if err == nil || !TryAnother(err) {
 			return out, err
 		}
-		failed = errors.Join(failed, fmt.Errorf("node %s: %w", n.ID, err))
+		failures = append(failures, fmt.Errorf("node %s: %w", n.ID, err))
 	}
 	var none A
-	return none, fmt.Errorf("no node of this cluster can do that now: %w", failed)
+	return none, NoNodeCan(failures)
+}
+
+// NoNodeCan joins the failures of all nodes. It says "now" only if waiting may help.
+func NoNodeCan(failures []error) error {
+	if slices.ContainsFunc(failures, func(err error) bool { return !errors.Is(err, hsm.ErrUnsupported) }) {
+		return fmt.Errorf("no node of this cluster can do that now: %w", errors.Join(failures...))
+	}
+	return fmt.Errorf("no HSM of this cluster supports that: %w", errors.Join(failures...))
 }
 
 // TryAnother: the node cannot, or not now.

@@ -12,11 +12,22 @@ import (
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
+// SuitsDevice reports whether a PKCS #11 device may have the form that a user has asked for with --form.
+func SuitsDevice(form string) bool {
+	f, _ := hsm.ParseForm(form) // the node refuses an unknown form
+	return f != hsm.FormECDH
+}
+
 // WrapForImport asks for an import key and wraps material to it. It returns the import key's id.
-func WrapForImport(ctx context.Context, c *client.Client, req *vaultpb.CreateImportKeyRequest, material []byte) (string, []byte, error) {
+func (e *Env) WrapForImport(
+	ctx context.Context, c *client.Client, req *vaultpb.CreateImportKeyRequest, material []byte,
+) (string, []byte, error) {
 	reply, err := c.CreateImportKey(ctx, req)
 	if err != nil {
 		return "", nil, err
+	}
+	if reply.GetWarning() != "" {
+		e.Say("warning: %s", reply.GetWarning())
 	}
 	to, err := ParseImportKey([]byte(ImportKeyFile(reply))) // from the cluster itself: nobody carried it
 	if err != nil {
@@ -28,11 +39,12 @@ func WrapForImport(ctx context.Context, c *client.Client, req *vaultpb.CreateImp
 
 // ImportKeyFile is the import key as PEM. A line before it says how to wrap, unless the kind of key implies that. OpenSSL skips the line.
 func ImportKeyFile(k *vaultpb.ImportKeyReply) string {
+	form := hsm.Form(k.GetForm())
 	switch {
 	case k.GetInDevice():
-		return fmt.Sprintf("Wrap as %s, for a device that imports %s.\n%s", k.GetForm(), k.GetAlgorithm(), k.GetPublicKey())
-	case k.GetForm() == string(hsm.FormRSASHA1):
-		return fmt.Sprintf("Wrap as %s.\n%s", k.GetForm(), k.GetPublicKey())
+		return fmt.Sprintf("Wrap as %s, for a device that imports %s.\n%s", form.Name(), k.GetAlgorithm(), k.GetPublicKey())
+	case form == hsm.FormRSASHA1:
+		return fmt.Sprintf("Wrap as %s.\n%s", form.Name(), k.GetPublicKey())
 	}
 	return k.GetPublicKey()
 }
@@ -53,7 +65,10 @@ func ParseImportKey(file []byte) (k ImportKey, err error) {
 	}
 	var form hsm.Form
 	if line := wrappingLine.FindSubmatch(textfile.Unmarked(file)); line != nil {
-		form, k.Algorithm = hsm.Form(line[1]), hsm.Algorithm(line[2])
+		if form, err = hsm.ParseForm(string(line[1])); err != nil {
+			return k, err
+		}
+		k.Algorithm = hsm.Algorithm(line[2])
 	}
 	k.To, err = hsm.ParseRecipient(spki, form)
 	return k, err

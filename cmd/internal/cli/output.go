@@ -344,6 +344,9 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 	if kind.Of(err) == kind.AlreadyExists && slices.ContainsFunc([]string{" grant", " deny", " group", " request", " factor", " class", " trust", " provider"}, func(word string) bool { return strings.Contains(cmd.CommandPath(), word) }) {
 		return ""
 	}
+	if kind.Of(err) == kind.KeyState && cmd.Name() == "import" {
+		return "" // the material may be what is refused, and then there is no key to show
+	}
 	if kind.Of(err) == kind.AlreadyExists && cmd.Name() == "import" {
 		return "" // what exists may be the private key, and then another name does not help
 	}

@@ -31,6 +31,11 @@ func ReadPublicKey(e *Env, path, whose string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return ParsePublicKey(file, whose)
+}
+
+// ParsePublicKey is ReadPublicKey for a file that was read already.
+func ParsePublicKey(file []byte, whose string) ([]byte, error) {
 	spki, err := PublicKeyOf(file)
 	if err != nil {
 		return nil, BadArgument(whose+" public key: "+err.Error(), publicKeyAdvice)

@@ -16,8 +16,9 @@ type cloud struct {
 	methods func(a hsm.Algorithm, bits int) []method
 	// destination matches the cloud's identifier; its groups are passed to command.
 	destination *regexp.Regexp
-	identifier  string // what the destination is, for errors
-	download    string // how to get a wrapping key that fits, for errors
+	identifier  string                // what the destination is, for errors
+	download    string                // how to get a wrapping key that fits, for errors
+	request     func(m method) string // how to get a wrapping key for a method; nil if the cloud has only one
 	command     func(p Plan, f Files) []string
 }
 
@@ -66,6 +67,9 @@ var clouds = map[fsm.Cloud]cloud{
 		destination: regexp.MustCompile(`^(?:` + awsARNPrefix + `)?` + awsKeyID + `$`),
 		identifier:  "the ARN or ID of the KMS key",
 		download:    "the console's zip file, or the JSON of aws kms get-parameters-for-import --wrapping-key-spec RSA_4096",
+		request: func(m method) string {
+			return "new import parameters with --wrapping-algorithm " + m.name + ", and then this command with --form " + m.form.Name()
+		},
 		command: func(p Plan, f Files) []string {
 			words := []string{"aws", "kms", "import-key-material", "--key-id", p.Destination}
 			if region := p.parts[1]; region != "" {
@@ -132,6 +136,10 @@ var clouds = map[fsm.Cloud]cloud{
 		destination: regexp.MustCompile(`^projects/(\w[\w.:-]*)/locations/(\w[\w-]*)/keyRings/([\w-]+)/importJobs/([\w-]+)$`),
 		identifier:  "the name of the import job, projects/PROJECT/locations/LOCATION/keyRings/RING/importJobs/JOB",
 		download:    "the output of gcloud kms import-jobs describe, or the console's PEM file",
+		request: func(m method) string {
+			return "a new import job with --import-method " + strings.ToLower(strings.ReplaceAll(m.name, "_", "-")) +
+				", and its description in --to"
+		},
 		command: func(p Plan, f Files) []string {
 			return []string{
 				"gcloud", "kms", "keys", "versions", "import", "--project", p.parts[1], "--location", p.parts[2], "--keyring", p.parts[3],

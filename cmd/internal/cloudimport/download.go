@@ -61,6 +61,12 @@ type azureKey struct {
 	RESTOperations []string `yaml:"key_ops"`
 }
 
+// From returns the cloud that a file with a wrapping key was downloaded from, or "" if the file does not show that.
+func From(file []byte) fsm.Cloud {
+	d, _ := readDownload(file) // a file that cannot be read names no cloud
+	return d.cloud
+}
+
 func readDownload(file []byte) (download, error) {
 	if bytes.HasPrefix(file, []byte("PK\x03\x04")) {
 		return readAWSArchive(file)
@@ -77,7 +83,8 @@ func readDownload(file []byte) (download, error) {
 			return d.ofGoogle()
 		}
 	}
-	if der, err := decodeBase64(string(text)); err == nil && len(der) > 0 {
+	// PEM without padding is also valid base64 in the URL alphabet, which has the hyphen.
+	if der, err := decodeBase64(string(text)); err == nil && len(der) > 0 && !bytes.Contains(text, []byte("-----BEGIN")) {
 		file = der
 	}
 	spki, err := cli.PublicKeyOf(file)

@@ -39,6 +39,7 @@ type Plan struct {
 	keyType keyType
 	parts   []string // the groups of cloud.destination
 	assumed string   // the wrapping, if the cloud has a choice that the file does not reveal
+	methods []method // all that the cloud takes for the key
 }
 
 // Files are the paths that the import command names.
@@ -67,7 +68,8 @@ func Prepare(r Request) (Plan, error) {
 		return Plan{}, cli.BadArgument("Azure imports AES keys only into a Managed HSM, and "+p.parts[1]+" is a key vault",
 			"an RSA key (rsa-3072-oaep), or a key exchange key of a Managed HSM")
 	}
-	m, err := choose(c.methods(r.Algorithm, bits), r, d.method)
+	p.methods = c.methods(r.Algorithm, bits)
+	m, err := choose(p.methods, r, d.method)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -132,8 +134,26 @@ func choose(methods []method, r Request, expected string) (method, error) {
 		return method{}, cli.BadArgument(fmt.Sprintf("the wrapping key is for %.60s, in which a key of the algorithm %s cannot be exported",
 			expected, r.Algorithm), "a new wrapping key for "+strings.Join(names, " or "))
 	}
+	try := "the same command without --form; if no HSM of the cluster has that wrapping, this key cannot go to " + r.Cloud.Title()
+	if i := slices.IndexFunc(methods, func(m method) bool { return m.form == r.Form }); i >= 0 {
+		try = clouds[r.Cloud].request(methods[i])
+	}
 	return method{}, cli.BadArgument(fmt.Sprintf("%s expects this key in %s, which is not the form %s",
-		r.Cloud.Title(), cmp.Or(expected, strings.Join(names, " or ")), r.Form), "the same command without --form")
+		r.Cloud.Title(), cmp.Or(expected, strings.Join(names, " or ")), r.Form.Name()), try)
+}
+
+// Alternative says what to do if no HSM has the plan's form. What a device can lack is the hash in OAEP.
+func (p Plan) Alternative() string {
+	withSHA1 := p.Recipient.Form() == hsm.FormRSASHA1
+	if i := slices.IndexFunc(p.methods, func(m method) bool { return (m.form == hsm.FormRSASHA1) != withSHA1 }); i >= 0 {
+		return "if the device has the form " + p.methods[i].form.Name() + ": " + clouds[p.Cloud].request(p.methods[i])
+	}
+	keys := "keys"
+	if p.Recipient.Form() == hsm.FormOAEP {
+		keys = "AES and HMAC keys"
+	}
+	return fmt.Sprintf("a node with another HSM: %s go to %s only in the form %s, so they cannot go there from this device",
+		keys, p.Cloud.Title(), p.Recipient.Form().Name())
 }
 
 // File returns what the cloud's import command reads. generator names this program in Azure's file.

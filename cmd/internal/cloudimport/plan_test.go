@@ -149,6 +149,7 @@ func TestMistakesAreFoundBeforeTheExport(t *testing.T) {
 		"ecdsa-p521 cannot be exported for Google":       {"google", hsm.ECDSAP521, key, job, ""},
 		"only into a Managed HSM":                        {"azure", aes, key, kid, ""},
 		"it has 2048 bits":                               {"aws", aes, der(t, 2048), id, ""},
+		"has 2048 bits; get":                             {"aws", aes, armoured(der(t, 2048)), id, ""},
 		"it has 8192 bits":                               {"google", aes, der(t, 8192), job, ""},
 		"it is not in PEM":                               {"aws", aes, "some: words", id, ""},
 		"it is not an RSA key":                           {"aws", aes, `{"PublicKey": "AAAA"}`, id, ""},
@@ -177,6 +178,25 @@ func TestMistakesAreFoundBeforeTheExport(t *testing.T) {
 		if _, err := a.prepare(); kind.Of(err) != kind.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
+	}
+}
+
+func TestADeviceThatLacksTheFormIsToldTheWayOn(t *testing.T) {
+	key, aes, ec := der(t, 3072), hsm.AES256GCM, hsm.ECDSAP256
+	for want, a := range map[string]asked{
+		"AES and HMAC keys go to AWS KMS only in the form rsa-oaep": {"aws", aes, key, id, ""},
+		"--wrapping-algorithm RSA_AES_KEY_WRAP_SHA_1":               {"aws", ec, key, id, ""},
+		"--import-method rsa-oaep-3072-sha1-aes-256":                {"google", aes, key, job, ""},
+		"--import-method rsa-oaep-3072-sha256-aes-256":              {"google", ec, key, job, hsm.FormRSASHA1},
+		"only in the form rsa-aes-sha1":                             {"azure", ec, key, kid, ""},
+	} {
+		if p, err := a.prepare(); err != nil || !strings.Contains(p.Alternative(), want) {
+			t.Errorf("want %q, got %q, %v", want, p.Alternative(), err)
+		}
+	}
+	_, err := asked{"google", aes, googleJSON(key, "RSA_OAEP_3072_SHA256_AES_256", "ACTIVE"), "", hsm.FormRSASHA1}.prepare()
+	if try := kind.Metadata(err)[kind.MetaTry]; !strings.Contains(try, "--import-method rsa-oaep-3072-sha1-aes-256") {
+		t.Errorf("a job for another form: %v; try %s", err, try)
 	}
 }
 

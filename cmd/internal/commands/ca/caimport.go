@@ -239,8 +239,8 @@ func (ca *existingCA) importKey(ctx context.Context, e *cli.Env, c *client.Clien
 		return err
 	}
 	defer clear(material)
-	id, wrapped, err := cli.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
-		Name: ca.key.GetName(), Algorithm: ca.key.GetAlgorithm(), Form: ca.form, AnyForm: ca.form == "",
+	id, wrapped, err := e.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
+		Name: ca.key.GetName(), Algorithm: ca.key.GetAlgorithm(), Form: ca.form, AnyForm: cli.SuitsDevice(ca.form),
 	}, material)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -202,6 +203,9 @@ func (r Reach) Lockdown(ctx context.Context, req *vaultpb.LockdownRequest, refus
 		}
 		if k.GetLockdown() != "" && (req.GetOwner() == "" || fsm.ShortName(req.GetOwner()).Alike(fsm.ShortName(k.GetOwner()))) {
 			n++
+			for _, warning := range advice.Copies(k, 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND) {
+				r.Env.Say("%s", warning)
+			}
 		}
 	})) {
 		r.Env.Say("reached %s that you may read", Amount(n, "key", "keys"))

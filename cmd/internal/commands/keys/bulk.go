@@ -120,6 +120,9 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				if o.Detail != "" {
 					o.Result = "would skip"
 				}
+				if action == "suspend" {
+					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
+				}
 				plan = append(plan, o)
 			})
 			if err == nil && len(plan) > 0 && len(unmatched) > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -57,7 +58,7 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	case req.GetDestination() != "":
 		return cli.BadArgument("--destination needs --for", "")
 	}
-	if req.Recipient, err = cli.ReadPublicKey(e, x.to, "the recipient's"); err != nil {
+	if req.Recipient, err = x.recipient(); err != nil {
 		return err
 	}
 	if _, err := hsm.ParseRecipient(req.GetRecipient(), form); err != nil { // mistakes are found here, where the file is
@@ -68,9 +69,36 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	}
 	reply, err := c.ExportKey(cmd.Context(), req)
 	if err != nil {
+		return ifUnsupported(err, "--form with the form that the device has, and an RSA key in --to; tell the recipient which form it is")
+	}
+	if err := deliver(e, cmd, reply, "wrapped", reply.GetWrapped(), x.out); err != nil {
 		return err
 	}
-	return deliver(e, cmd, reply, "wrapped", reply.GetWrapped(), x.out)
+	if x.out != cli.StandardStream && !e.Structured() {
+		e.Say("note: revoking or destroying the key here will not reach the recipient's copy")
+	}
+	return nil
+}
+
+// recipient reads the public key of an export without --for.
+func (x *export) recipient() ([]byte, error) {
+	file, err := x.env.ReadInput(x.to, cloudimport.MaxDownload, "")
+	if err != nil {
+		return nil, err
+	}
+	spki, err := cli.ParsePublicKey(file, "the recipient's")
+	if cloud := cloudimport.From(file); err != nil && cloud != "" {
+		return nil, cli.BadArgument(x.to+" is a wrapping key from "+cloud.Title(), "the same command with --for "+string(cloud))
+	}
+	return spki, err
+}
+
+// ifUnsupported adds advice to the error of an export for which no HSM has the form.
+func ifUnsupported(err error, try string) error {
+	if kind.Of(err) != kind.Unsupported {
+		return err
+	}
+	return kind.New(kind.Unsupported, err.Error(), map[string]string{kind.MetaTry: try})
 }
 
 // forCloud checks all that it can before it asks for the export, which may use up an approval.
@@ -104,7 +132,7 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	}
 	reply, err := c.ExportKey(cmd.Context(), req)
 	if err != nil {
-		return err
+		return ifUnsupported(err, plan.Alternative())
 	}
 	return x.deliverForCloud(plan, files, reply)
 }

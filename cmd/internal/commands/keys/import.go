@@ -32,25 +32,44 @@ func importKeyCommand(e *cli.Env) *cobra.Command {
 
 func importKeyCreate(e *cli.Env) *cobra.Command {
 	req := &vaultpb.CreateImportKeyRequest{}
-	out := ""
+	out, inDevice := "", false
 	c := keyArg(e, "create", "Create an import key for one import; check its fingerprint before wrapping", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) error {
-		req.Name = name
-		reply, err := c.CreateImportKey(cmd.Context(), req)
-		if err != nil {
-			return err
+		if inDevice && !cli.SuitsDevice(req.GetForm()) {
+			return cli.BadArgument("a PKCS #11 device does not have the form ecdh", "the same command without --form")
 		}
+		// A device is not the default, because the other machine may have a script or a release that wraps only for soft tokens.
+		// Those do not know SHA-1 either.
+		form, _ := hsm.ParseForm(req.GetForm()) // the node refuses an unknown form
+		req.Name, req.AnyForm = name, inDevice || form == hsm.FormRSASHA1
+		reply, err := c.CreateImportKey(cmd.Context(), req)
+		switch warning := reply.GetWarning(); {
+		case err != nil:
+			return err
+		case inDevice && !reply.GetInDevice():
+			why := cmp.Or(warning, "no node of this cluster can import into a PKCS #11 device")
+			return kind.New(kind.Unsupported, "--in-device cannot be met: "+why, map[string]string{kind.MetaTry: "conclave status"})
+		case warning != "" && !req.GetAnyForm():
+			e.Say("warning: %s; to have a device unwrap it, create the import key with --in-device", warning)
+		case warning != "":
+			e.Say("warning: %s", warning)
+		}
+		file := cli.ImportKeyFile(reply)
 		if out != "" {
-			if err := e.WriteOutput(out, []byte(cli.ImportKeyFile(reply))); err != nil {
+			if err := e.WriteOutput(out, []byte(file)); err != nil {
 				return err
 			}
+		}
+		if !e.Structured() {
+			reply.Form, reply.Warning = hsm.Form(reply.GetForm()).Name(), ""
 		}
 		if err := e.Print(reply); err != nil || out != "" || e.Structured() {
 			return err
 		}
-		return e.WriteText("\n" + cli.ImportKeyFile(reply))
+		return e.WriteText("\n" + file)
 	})
+	c.Flags().BoolVar(&inDevice, "in-device", false, "create it in a PKCS #11 device, or fail (default: a node with the soft token, if any)")
 	algorithmFlag(c, &req.Algorithm)
 	c.Flags().StringVar(&out, "out", "", "`file` for the public key, as PEM")
 	formFlag(c, &req.Form, "wrapping method that the import will use (default: rsa-aes, or what the HSM has)")
@@ -162,8 +181,8 @@ func wrapHere(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.Imp
 	if err := checkMaterial(e, req.GetKey().GetAlgorithm(), material); err != nil {
 		return err
 	}
-	req.ImportKey, req.Wrapped, err = cli.WrapForImport(cmd.Context(), c, &vaultpb.CreateImportKeyRequest{
-		Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form, AnyForm: form == "",
+	req.ImportKey, req.Wrapped, err = e.WrapForImport(cmd.Context(), c, &vaultpb.CreateImportKeyRequest{
+		Name: req.GetKey().GetName(), Algorithm: req.GetKey().GetAlgorithm(), Form: form, AnyForm: cli.SuitsDevice(form),
 	}, material)
 	return err
 }

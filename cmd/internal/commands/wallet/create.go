@@ -85,7 +85,7 @@ func importCommand(e *cli.Env) *cobra.Command {
 				return err
 			}
 			defer clear(key)
-			req.ImportKey, req.Wrapped, err = cli.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
+			req.ImportKey, req.Wrapped, err = e.WrapForImport(ctx, c, &vaultpb.CreateImportKeyRequest{
 				Name: req.GetName(), Algorithm: string(plan.Algorithm), Form: "ecdh", AnyForm: true,
 			}, key)
 			return err
