@@ -53,6 +53,7 @@ func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
 	call := usage.Call{Door: "grpc", Address: "192.0.2.7:4000"}
 	out, err := device.Keys.Export(usage.WithCall(t.Context(), &call), w.Admin, id, export)
 	w.must(err)
+	w.must(w.Node(out.Node).Uses.Log().Rotate(t.Context())) // only records on the disk are listed
 	page, err := device.Uses.List(t.Context(), w.Admin, vault.UseFilter{Node: out.Node, Key: "pan"}, "", 10)
 	if err != nil || len(page.Uses) != 1 || page.Uses[0].Address != call.Address || page.Uses[0].Door != call.Door {
 		t.Errorf("the exporting node recorded %+v, %v", page.Uses, err)
