@@ -20,6 +20,7 @@ func everyDay(t *testing.T, c *devCluster) {
 	who.dir = t.TempDir()
 	who.bash(t, `echo hello >message
 		openssl genpkey -algorithm ed25519 -out key.pem; openssl ecparam -name prime256v1 -genkey -noout -out old.pem
+		openssl ecparam -name prime256v1 -genkey -noout -out pay.pem
 		openssl genrsa -out bank.key 3072; openssl rsa -in bank.key -pubout -out bank.pem
 		echo order >order.txt; openssl ecparam -name prime256v1 -genkey -noout -out partner.key; openssl ec -in partner.key -pubout -out partner.pem; openssl ecparam -name prime256v1 -genkey -noout | openssl ec -pubout -out next.pem
 		openssl dgst -sha256 -sign partner.key -out order.sig order.txt
