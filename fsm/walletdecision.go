@@ -102,6 +102,11 @@ func (d *decision) prepare() {
 
 	d.before, d.payments, d.consumes = d.state.Wallets().replaced(d.SignTransfer, hash), d.chain.counted(t), d.Consumes
 	d.known = d.before.signing(hash)
+	if d.known == nil && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
+		// The same bytes, described differently, such as without their withdrawal id. A request for them would be spent on other bytes.
+		d.known = &d.before.Signings[0]
+		hash, d.payments = d.known.Transfer, d.known.Payments
+	}
 
 	d.terms = Terms{Family: d.chain.family.inTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
 	for _, p := range slices.Concat(t.Payments, t.Inner) {
@@ -265,7 +270,8 @@ type Assessment struct {
 	Result   Result     // CodeOK, or the refusal
 	Approval string     // why approvers must agree first; empty: they need not
 	Limits   []LimitUse // that it counts against, as they would be afterwards
-	// Routine: only a limit for one destination refuses it. Any customer can reach that, so it is no sign of misuse.
+	// Routine: the refusal is no sign of misuse. Any customer can reach a limit for one destination, and without a nonce, a correct
+	// client can find that its withdrawal id or its bytes were signed already.
 	Routine bool
 	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.
 	Supersedes []string
@@ -287,4 +293,18 @@ func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 // Words is the transfer as its approvers would see it.
 func (a Assessment) Words() []string {
 	return a.decision.Transfer.words(a.decision.Name, a.decision.terms)
+}
+
+// Fee is the most that the transaction can pay, with its unit; empty for a message.
+func (a Assessment) Fee() string {
+	if d := &a.decision; d.Size > 0 && d.fee != nil {
+		return d.chain.coin().format(d.fee)
+	}
+	return ""
+}
+
+// Repeats reports whether the wallet remembers that it has signed these bytes, on a chain without a nonce.
+func (a Assessment) Repeats() bool {
+	d := &a.decision
+	return d.before != nil && d.chain.family.exclusion == byBytes && (d.known != nil || d.revives != "")
 }

@@ -24,21 +24,41 @@ func (ws Wallets) Difference(r *ChangeRequest) []string {
 	}
 }
 
-// Outdates reports whether a wallet's rules have changed so that an open request for the command can no longer be executed. Only the
-// attempt closes it, and until then people should not spend approvals on it.
-func (ws Wallets) Outdates(r *ChangeRequest, c Command) bool {
+// WhyOutdated says what has happened to a wallet so that an open request for the command can no longer be executed; empty: nothing has.
+// Only an attempt or its expiry closes the request, and until then people should not spend approvals on it.
+func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
+	const otherRules = "the wallet's rules have changed since it was opened"
 	w := ws.Of(KeyOf(c))
 	if w == nil {
-		return false
+		return ""
 	}
-	switch c.(type) {
+	var t Transfer
+	switch c := c.(type) {
 	case SetWalletRules, SetRescue:
-		return w.Revision > r.Index
-	case SignTransfer, SignRescue:
-		ofClass := ws.state.Approvals().For(DeedOf(c), ws.state.Classes().Record(ws.state.KeyRecord(w.Key).Class))
-		return len(ofClass) == 0 && !reflect.DeepEqual(r.Needs, []Approval{ws.approval(w.Rules.Approvers)})
+		if w.Revision > r.Index {
+			return otherRules
+		}
+		return ""
+	case SignTransfer:
+		if k := ws.state.KeyRecord(w.Key); k.SignsBy() != OpSignTransfer {
+			return fmt.Sprintf("the wallet is %s, and signs only a rescue", k.PrimaryVersion().State)
+		}
+		t = c.Transfer
+	case SignRescue:
+		t = c.Transfer
+	default:
+		return ""
 	}
-	return false
+	for _, id := range t.withdrawals() { // with a nonce, the request could still replace that transaction
+		if used, has := ws.state.withdrawals.Get(inWallet(w.Key, id)); has && used.Spend > r.Index && !w.Account.Chain.Replaces() {
+			return fmt.Sprintf("withdrawal %s was signed in transaction %s since it was opened", id, used.Last)
+		}
+	}
+	ofClass := ws.state.Approvals().For(DeedOf(c), ws.state.Classes().Record(ws.state.KeyRecord(w.Key).Class))
+	if len(ofClass) == 0 && !reflect.DeepEqual(r.Needs, []Approval{ws.approval(w.Rules.Approvers)}) {
+		return otherRules
+	}
+	return ""
 }
 
 // Difference has a line for each value that differs from earlier rules, with both values. It reads the structs themselves, so no field

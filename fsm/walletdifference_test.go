@@ -126,7 +126,7 @@ func TestOtherRulesOutdateARequest(t *testing.T) {
 	outdated := func(id string, want bool) {
 		t.Helper()
 		r := x.m.State().Approvals().Request(id)
-		if c, _ := fsm.DecodeCommand(r.Command); x.m.State().Wallets().Outdates(r, c) != want {
+		if c, _ := fsm.DecodeCommand(r.Command); (x.m.State().Wallets().WhyOutdated(r, c) != "") != want {
 			t.Errorf("%T is outdated: %t", c, !want)
 		}
 	}

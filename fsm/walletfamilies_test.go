@@ -158,3 +158,51 @@ func TestWithoutANonceARescuePaysForEachAttempt(t *testing.T) {
 	x.rescueSpent("3")
 	x.expect(tronPayment("e", haven), fsm.CodeNeedsApproval, "has spent 3 of its budget")
 }
+
+func withID(c fsm.SignTransfer, id string) fsm.SignTransfer { c.Transfer.Withdrawal = id; return c }
+
+func TestWithoutANonceTheSameBytesOpenNoSecondRequest(t *testing.T) {
+	x := onTron(t, tronRules())
+	x.signs(tronPayment("small", cold))
+	first := withID(tronPayment("a", shop), "w1")
+	x.approves(first)
+	x.signs(first, tronPayment("a", shop), first)
+	x.hasSpent("4 2")
+	x.expect(withID(tronPayment("b", shop), "w1"), fsm.CodeDenied, "the chain could execute both")
+	x.expect(tronPayment("b", shop), fsm.CodeNeedsApproval, "")
+}
+
+func TestWithoutANonceAnIDOutlastsAShortPeriod(t *testing.T) {
+	x, rebuilt := onTron(t, hourly(tronRules())), withID(tronPayment("b", shop), "w1")
+	x.signs(withID(tronPayment("a", shop), "w1"))
+	for _, c := range []fsm.SignTransfer{rebuilt, withID(tronPayment("a", shop), "w2")} {
+		if a := x.m.State().Wallets().Assess(&c, fsm.OpSignTransfer, ""); a.Result.Code != fsm.CodeDenied || !a.Routine {
+			t.Errorf("a correct client can get this refusal, and it is taken for misuse: %s", a.Result.Message)
+		}
+	}
+	x.wait(23 * time.Hour)
+	x.expect(rebuilt, fsm.CodeDenied, "the chain could execute both")
+	x.wait(2 * time.Hour)
+	x.signs(rebuilt)
+}
+
+func TestAUsedIDOrARevocationOutdatesARequest(t *testing.T) {
+	x := onTron(t, changed(tronRules(), func(r *fsm.WalletRules) { r.Chains[0].Limits[0].ApprovalAfter = "1" }))
+	asks := func(id string) string {
+		return x.expect(withID(tronPayment("a", shop), id), fsm.CodeNeedsApproval, "").Request
+	}
+	why := func(id string) string {
+		r := x.m.State().Approvals().Request(id)
+		c, _ := fsm.DecodeCommand(r.Command)
+		return x.m.State().Wallets().WhyOutdated(r, c)
+	}
+	first, second := asks("w1"), asks("w2")
+	x.signs(changed(withID(tronPayment("b", shop), "w1"), func(c *fsm.SignTransfer) { c.Transfer.Payments[0].Amount = "1" }))
+	if !strings.Contains(why(first), "withdrawal w1 was signed") || why(second) != "" {
+		t.Errorf("after the first id was used: %q, %q", why(first), why(second))
+	}
+	x.must(ofHot(fsm.ActionCompromise))
+	if !strings.Contains(why(second), "the wallet is compromised") {
+		t.Errorf("after the revocation: %q", why(second))
+	}
+}

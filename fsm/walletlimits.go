@@ -145,6 +145,9 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
 		case l == nil && p.Own:
 			return nil, d.forbid("no limit allows %s to the wallet's own addresses (to: %s)", a.Symbol, ToOwn)
+		case l == nil && d.mayBeOwn(a):
+			return nil, d.forbid("no limit allows %s to %s; if that is one of the wallet's own addresses, name its path with --to-path "+
+				"(to_path in the API)", a.Symbol, p.To)
 		case l == nil:
 			return nil, d.forbid("no limit allows %s to %s", a.Symbol, p.To)
 		case len(l.AllowLists) > 0 && d.state.AddressLists().firstWith(l.AllowLists, p.To) == "":
@@ -154,6 +157,11 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 		}
 	}
 	return all, nil
+}
+
+// mayBeOwn reports whether a limit would allow a payment of the asset if the caller had named the recipient's path.
+func (d *decision) mayBeOwn(a Asset) bool {
+	return d.level >= WayOutLevel && d.wallet.Account.HD() && d.chain.family.exclusion != byInputs && d.chain.limit(a.Symbol, ToOwn) != nil
 }
 
 // counted leaves out the allowances for the chain's batch contracts. Such a contract draws on one only in a batch, whose payments count.

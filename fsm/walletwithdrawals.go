@@ -15,6 +15,7 @@ import (
 const keptConsumed = 4
 
 // withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
+// Without a nonce it is kept that long in any case, because its transaction can be valid for a day.
 type withdrawal struct {
 	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
@@ -100,7 +101,8 @@ func errWithdrawalID() error {
 // bindWithdrawals ties the transaction's ids to the spend that it has joined at a time. Accepted is as in decision.
 func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, accepted map[string]Time) {
 	until := at.Add(w.Rules.Period)
-	if len(c.Confirmation.Signature) > 0 || slices.ContainsFunc(c.Confirmations, func(c Confirmation) bool { return len(c.Signature) > 0 }) {
+	signed := func(c Confirmation) bool { return len(c.Signature) > 0 }
+	if signed(c.Confirmation) || slices.ContainsFunc(c.Confirmations, signed) || !w.Account.Chain.Replaces() {
 		until = max(until, at.Add(clockGrace+ConfirmationLife)) // until every confirmation that was issued for it so far has expired
 	}
 	for _, id := range c.Transfer.withdrawals() {
@@ -122,6 +124,7 @@ func (d *decision) byWithdrawal() error {
 			continue
 		}
 		if !has && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
+			d.routine = true
 			return d.forbid("this very transaction was signed already, but not for withdrawal %s, and the chain executes it only once: "+
 				"build another one", id)
 		}
@@ -133,6 +136,7 @@ func (d *decision) byWithdrawal() error {
 		case len(d.consumes) > 0:
 			d.revives = used.Last
 		case d.chain.family.exclusion == byBytes:
+			d.routine = true
 			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both: "+
 				"once that one has expired without being executed, use a new withdrawal id", used.ID)
 		default:

@@ -52,13 +52,18 @@ type consortium struct {
 	previous      *wire.MsgTx
 }
 
-// approves has two custodians approve the request that a command opens.
-func (c cluster) approves(command string) {
+// approves has two custodians approve the request that a command opens, in which they must see the texts.
+func (c cluster) approves(command string, sees ...string) {
 	c.t.Helper()
 	said := c.Refuses(c.t, command)
 	request := regexp.MustCompile(`request (\S+) needs`).FindStringSubmatch(said)
 	if request == nil {
 		c.t.Fatalf("%s asks nobody: %s", command, said)
+	}
+	for _, want := range sees {
+		if shown := c.Run(c.t, "conclave request show "+request[1]+" --identity "+c.custodian("alice")); !strings.Contains(shown, want) {
+			c.t.Errorf("approvers do not see %q:\n%s", want, shown)
+		}
 	}
 	for _, name := range []string{"alice", "bob"} {
 		c.Run(c.t, fmt.Sprintf("conclave request approve %s --identity %s --yes", request[1], c.custodian(name)))
@@ -107,7 +112,7 @@ func setUp(t *testing.T, first cluster, page *rig.Page) *consortium {
 		c.write("other.yaml", limits[i]+strings.Replace(descriptor, xpubs[i], stranger, 1))
 		c.refuses(replace, "lacks this wallet's own key")
 		c.write("shared.yaml", limits[i]+descriptor)
-		c.approves(fix)
+		c.approves(fix, "2 of 3", s.offlineZpub, fmt.Sprintf("key %d is this cluster's", i+1))
 		if said := c.line(strings.TrimSpace(strings.Split(fix, "#")[0]) + " 2>&1"); !strings.Contains(said, "in no backup yet") {
 			t.Errorf("the earlier backup lacks the descriptor, and the command says: %s", said)
 		}
@@ -136,6 +141,7 @@ func cosigns(t *testing.T, first cluster, page *rig.Page) {
 	s := setUp(t, first, page)
 	second := s.second
 	s.draft("0.5")
+	first.refuses(signShared+"pay.psbt --field hex", "needs more signers")
 	page.Next("half.psbt")
 	second.write("half.psbt", string(first.read("half.psbt")))
 	verify(t, fromHex(strings.TrimSpace(page.In(second.Shell).Next("--field hex"))), s.previous)
@@ -164,7 +170,7 @@ func (s *consortium) survivesOneCluster(t *testing.T) {
 		key.Address != second.address(shared, "") {
 		t.Fatalf("the recovered wallet has the address %s, and %d descriptors", key.Address, len(key.Descriptors))
 	}
-	first.Run(t, fmt.Sprintf("/usr/bin/python3 multisig.py stolen %s %s %s", key.Electrum, second.zpub(), s.offlineZpub))
+	first.Run(t, fmt.Sprintf("/usr/bin/python3 multisig.py stolen %s %s %s", key.Electrum, key.Cosigners[0], key.Cosigners[1]))
 	const steal = "electrum signtransaction --offline -w stolen - < pay.psbt"
 
 	theft := s.draft("0.7")

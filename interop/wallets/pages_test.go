@@ -68,6 +68,7 @@ func TestThePageOnWalletClients(t *testing.T) {
 type recovered struct {
 	Wallet, Address, XPrv, Electrum string
 	Descriptors                     []string
+	Cosigners                       []string `json:"electrum_cosigners"`
 	Keys                            []struct {
 		Path, Address string
 		PrivateKey    string `json:"private_key"`

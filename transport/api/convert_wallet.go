@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -218,4 +219,12 @@ func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet, now fsm.Time) *vaultpb.Allow
 		ChainId: a.ChainID, Owner: a.Owner, Asset: symbol, Contract: a.Token, Spender: a.Spender, Amount: string(amount), Id: a.ID,
 		Time: stamp(a.At), Expired: a.Expired(now), Swept: a.Swept,
 	}
+}
+
+// expiration leaves out a time that JSON cannot express, which a refused transaction may have.
+func expiration(t fsm.Time) *timestamppb.Timestamp {
+	if shown := stamp(t); shown.IsValid() {
+		return shown
+	}
+	return nil
 }

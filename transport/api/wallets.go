@@ -117,6 +117,7 @@ func (s walletsServer) SignTransaction(ctx context.Context, r *vaultpb.SignTrans
 		}
 		return &vaultpb.SignTransactionReply{
 			Transaction: signed.Transaction, Id: signed.ID, Signature: signed.Signature, Psbt: signed.PSBT, Text: signed.Text, Index: signed.Index,
+			ExpiresAt: expiration(signed.Expiration), Warnings: signed.Warnings,
 		}, nil
 	})
 }
@@ -130,6 +131,7 @@ func (s walletsServer) CheckTransaction(ctx context.Context, r *vaultpb.SignTran
 		}
 		reply := &vaultpb.CheckTransactionReply{
 			Decision: "allowed", Transfer: e.Words, Limits: each(e.Limits, limitUseToPB), ConfirmationText: e.ConfirmationText, Index: e.Index,
+			MaxFee: e.Fee, ExpiresAt: expiration(e.Expiration), Warnings: e.Warnings,
 		}
 		switch {
 		case e.Refusal != "":

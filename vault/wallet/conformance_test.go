@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/ecdsa"
 	"crypto/x509"
+	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"math"
@@ -28,6 +30,8 @@ import (
 // phrase is that of the test vectors of BIP-39, for which most wallets publish their first address.
 var phrase = []byte(strings.Repeat("abandon ", 11) + "about")
 
+var inAnHour = hex.EncodeToString(binary.AppendUvarint(nil, uint64(time.Now().Add(time.Hour).UnixMilli())))
+
 // sample is the file testdata/conformance.json in a chain's folder.
 type sample struct {
 	Address   string      `json:"address"` // the first one of the phrase, with the default options
@@ -36,7 +40,8 @@ type sample struct {
 	Coin      string      `json:"coin"`
 	Recipient string      `json:"recipient"`
 	Amount    fsm.Decimal `json:"amount"`
-	// Payments are two transactions of that wallet which can both be executed. Each pays the amount to the recipient.
+	// Payments are two transactions of that wallet which can both be executed. Each pays the amount to the recipient. The
+	// text IN_AN_HOUR in a transaction stands for an expiration, as a varint of Unix milliseconds in hex.
 	Payments [2]struct {
 		Transaction string `json:"transaction"`
 		PSBT        string `json:"psbt"`
@@ -44,7 +49,8 @@ type sample struct {
 }
 
 func (s sample) payment(i int) wallet.Request {
-	return wallet.Request{Name: "imported", Transaction: []byte(s.Payments[i].Transaction), PSBT: []byte(s.Payments[i].PSBT)}
+	transaction := strings.ReplaceAll(s.Payments[i].Transaction, "IN_AN_HOUR", inAnHour)
+	return wallet.Request{Name: "imported", Transaction: []byte(transaction), PSBT: []byte(s.Payments[i].PSBT)}
 }
 
 // rules allow one of the payments.

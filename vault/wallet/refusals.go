@@ -11,7 +11,7 @@ import (
 )
 
 // refused records why a caller who may sign got no signature. What the rules forbid also counts towards the wallet's stop. A limit that
-// is used up does not, because honest clients wait for it and ask again.
+// is used up does not, because honest clients wait for it and ask again, and neither does any other routine refusal.
 func (k *Keeper) refused(ctx context.Context, j job, r Request, why error) error {
 	refusal, is := errors.AsType[*control.Refused](why)
 	if !is || j.use.Name == "" || refusal.Code == fsm.CodeInvalid {
@@ -23,7 +23,7 @@ func (k *Keeper) refused(ctx context.Context, j job, r Request, why error) error
 	if j.Command.Transfer.Kind == "" { // no wallet signs it, so it was not decoded
 		count.Hash = sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x", r.Transaction, r.TypedData, r.Message, r.PSBT))
 	}
-	if refusal.Code != fsm.CodeDenied || !j.state.Wallets().Counts(count) {
+	if refusal.Code != fsm.CodeDenied || refusal.Routine || !j.state.Wallets().Counts(count) {
 		return why
 	}
 	// Without this entry the caller learns nothing, or they could probe the rules at no cost while writes fail.

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -15,6 +17,9 @@ import (
 
 // maxTries bounds how often a request is decided again because the rules changed while it was signed.
 const maxTries = 3
+
+// clockSkew is how far the cluster's time may differ from a chain's.
+const clockSkew = time.Minute
 
 // job is a decoded request, and what the rules of one state say of it.
 type job struct {
@@ -53,7 +58,43 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 		return j, err
 	}
 	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
-	return j, control.Refusal(s.Admits(j.Command.Command(j.use.Op)))
+	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
+	return j, cmp.Or(control.Refusal(s.Admits(j.Command.Command(j.use.Op))), j.checkExpiration(max(s.Time(), fsm.TimeOf(now))))
+}
+
+// checkExpiration refuses a transaction that the chain would not accept now. An expired one would use up limits and an approval for
+// nothing, and a far expiration makes it valid later. A repeat passes, so that a caller who got no answer learns what was signed.
+func (j job) checkExpiration(now fsm.Time) error {
+	switch {
+	case j.Expiration.IsZero() || j.assessment.Result.Code != fsm.CodeOK || j.assessment.Repeats():
+		return nil
+	case j.Expiration.After(now.Add(j.Lifetime + clockSkew)):
+		return invalid("the transaction's expiration is more than %.0f hours ahead, so the chain would accept it only later: "+
+			"build it with an earlier one", j.Lifetime.Hours())
+	case now.After(j.Expiration.Add(clockSkew)):
+		return invalid("the transaction expired at %s, and the cluster's time is %s: if it was never signed, build it again",
+			j.Expiration.Time().UTC().Format(time.RFC3339), now.Time().UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// warnings names the payments to the contract of a listed token. The rules may allow them, but nobody can usually take them back.
+func (j job) warnings() (all []string) {
+	t := &j.Command.Transfer
+	rules := j.state.Wallets().Of(j.use.Name).Rules.Chain(t.ChainID)
+	if rules == nil || t.Kind != fsm.KindTransfer && t.Kind != fsm.KindBatch {
+		return nil
+	}
+	for _, token := range rules.Tokens {
+		if slices.ContainsFunc(t.Payments, func(p fsm.Payment) bool { return p.To == token.Contract && p.Allowance == fsm.NoAllowance }) {
+			all = append(all, "a recipient is the contract or mint of "+token.Symbol+" itself, and what is paid to it is usually lost")
+		}
+	}
+	return all
+}
+
+func (j job) entry(c policy.Principal) fsm.Entry {
+	return fsm.Entry{Command: j.Command.Command(j.use.Op), Actor: c.ID, Credential: c.Credential, Time: j.state.Time()}
 }
 
 func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (fsm.KeyName, error) {
@@ -98,8 +139,7 @@ func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job,
 	if err := control.Refusal(j.assessment.Result); err != nil || j.assessment.Approval == "" {
 		return j, err
 	}
-	entry := fsm.Entry{Command: j.Command.Command(j.use.Op), Actor: c.ID, Credential: c.Credential, Time: s.Time()}
-	if result, logged := s.Preview(entry); !logged { // its request is open already, and still waits
+	if result, logged := s.Preview(j.entry(c)); !logged { // its request is open already, and still waits
 		return j, control.Refusal(result)
 	}
 	return j, nil
@@ -144,7 +184,7 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 	if err != nil {
 		return Signed{}, err
 	}
-	signed.Index = selected.Index
+	signed.Index, signed.Expiration, signed.Warnings = selected.Index, j.Expiration, j.warnings()
 	return signed, nil
 }
 
@@ -162,8 +202,11 @@ func (k *Keeper) withdraw(ctx context.Context, j job) error {
 // Explanation is what Sign would do with a request.
 type Explanation struct {
 	Refusal          string // empty: the rules allow it
-	Approval         string // why approvers must agree; empty: they need not
+	Approval         string // why approvers must agree; empty: they need not, or have done so
 	Words            []string
+	Fee              string   // the most that this transaction pays, with its unit
+	Expiration       fsm.Time // as in chain.Decoded
+	Warnings         []string
 	Limits           []fsm.LimitUse
 	ConfirmationText string
 	Index            uint64
@@ -188,8 +231,18 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 	if err != nil {
 		return Explanation{}, err
 	}
-	return Explanation{
+	e := Explanation{
 		Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied(),
-		ConfirmationText: confirmationText(s.ClusterID(), &j.Command),
-	}, nil
+		ConfirmationText: confirmationText(s.ClusterID(), &j.Command), Fee: a.Fee(), Expiration: j.Expiration, Warnings: j.warnings(),
+	}
+	if a.Approval == "" {
+		return e, nil
+	}
+	switch result, logged := s.Preview(j.entry(c)); {
+	case result.Code == fsm.CodeOK:
+		e.Approval, e.Warnings = "", append(e.Warnings, "your request for this transfer is approved, and signing uses that approval")
+	case result.Code == fsm.CodeNeedsApproval && !logged: // the caller's request is open already
+		e.Approval = result.Message
+	}
+	return e, nil
 }

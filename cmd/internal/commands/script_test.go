@@ -79,6 +79,7 @@ func TestScripts(t *testing.T) {
 			"keep":    keep,
 			"masked":  masked,
 			"company": company,
+			"expires": expires,
 			"fits":    fits,
 			"stage":   stage,
 		},

@@ -34,6 +34,7 @@ type walletSecrets struct {
 	XPrv        string       `json:"xprv,omitempty"`
 	Descriptors []string     `json:"descriptors,omitempty"`
 	Electrum    string       `json:"electrum,omitempty"`
+	Cosigners   []string     `json:"electrum_cosigners,omitempty"`
 	KeyFile     string       `json:"key_file,omitempty"`
 }
 
@@ -155,6 +156,7 @@ func recoverWallet(state *fsm.State, master *hsm.Master, name fsm.KeyName, paths
 	w := walletSecrets{
 		RecoveredWallet: RecoveredWallet{Wallet: name, Chain: string(c.Family()), Address: first.Address},
 		XPrv:            secrets.XPrv, Descriptors: secrets.Descriptors, Electrum: secrets.Electrum, KeyFile: secrets.KeyFile,
+		Cosigners: secrets.Cosigners,
 	}
 	for _, k := range secrets.Keys {
 		w.Keys = append(w.Keys, addressKey(k))

@@ -20,7 +20,7 @@ import (
 
 var (
 	usdc   = sol.MPK("EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v")
-	rescue = sol.PublicKey{8}
+	rescue = sol.MustPublicKeyFromBase58("BLbDu5FZUdSfLrGejhuaWw5iMJBo3j3TVRyPv9rfJyMA") // as in the guide
 
 	yamlBlock   = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 	fingerprint = regexp.MustCompile(`(?s)  fingerprint  (.*?)\n\n`)
@@ -95,9 +95,9 @@ func (c *cluster) approve(flags string, sees ...string) {
 
 func TestAWalletFromImportToRecovery(t *testing.T) {
 	c := &cluster{Cluster: rig.Start(t, "--nodes", "1"), t: t}
-	_, section, _ := strings.Cut(manualtest.Markdown(t, "wallet-clients.md"), "\n## Solana\n")
-	c.write("rules.yaml", yamlBlock.FindStringSubmatch(section)[1]+"rescue: "+rescue.String()+"\ndeny_lists: [sanctions]\n")
-	c.write("id.json", strings.ReplaceAll(fmt.Sprint([]byte(key)), " ", ","))
+	_, section, _ := strings.Cut(manualtest.Markdown(t, "wallets.md"), "\n## Use Solana\n")
+	c.write("rules.yaml", yamlBlock.FindStringSubmatch(section)[1]+"deny_lists: [sanctions]\n")
+	c.write("id.json", strings.ReplaceAll(fmt.Sprintf("%d", key), " ", ","))
 	denied := sol.PublicKey{6}
 	c.run("conclave wallet set-address-list sanctions --kind deny --chain solana --add " + denied.String())
 	c.shows("conclave wallet create hd --chain solana --rules rules.yaml --hd 2>&1 # exit 2", "one address")

@@ -192,6 +192,10 @@ func (n node) GetWallet(context.Context, *vaultpb.GetWalletRequest, ...grpc.Call
 	}}}, nil
 }
 
+func (n node) GetWalletAddress(context.Context, *vaultpb.GetWalletAddressRequest, ...grpc.CallOption) (*vaultpb.WalletAddressReply, error) {
+	return &vaultpb.WalletAddressReply{}, nil
+}
+
 // WalletHistory ignores the order, as release 0.3 does.
 func (n node) WalletHistory(_ context.Context, q *vaultpb.WalletHistoryRequest, _ ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error) {
 	from, _ := strconv.Atoi(q.GetPageToken())
@@ -226,6 +230,7 @@ func TestEarlierPaymentsAndTheLimit(t *testing.T) {
 		{node{}, "! paid before: no (the wallet has signed nothing yet)"},
 		{node{history: signed(0, 1, to(shop))}, "paid before: yes, the wallet signed 2,500 USDC to it on 2027-01-01 12:00 UTC"},
 		{node{history: signed(0, 10, to(shop))}, never},
+		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1000000", Asset: "USDC"})}, "! signed before: the wallet signed"},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "0"})}, never},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1", Allowance: true})}, never},
 		{node{history: signed(0, 1, to(shop[:20]+"7"+shop[21:]))}, "! lookalike: " + shop},

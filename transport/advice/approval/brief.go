@@ -2,6 +2,7 @@ package approval
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -111,6 +112,18 @@ func (b Brief) Says() string {
 	return "“" + b.Reason + "”"
 }
 
+// Distinction is what tells a transfer from others with the same headline: its withdrawal id and its memo.
+func (b Brief) Distinction() (all []string) {
+	c, _ := transferOf(b.Command)
+	if id := c.Transfer.Withdrawal; id != "" {
+		all = append(all, "withdrawal "+id)
+	}
+	if memo := c.Transfer.Memo; memo != "" {
+		all = append(all, fmt.Sprintf("memo %.40q", memo))
+	}
+	return all
+}
+
 // TermsHeading is the heading of Terms.
 func (b Brief) TermsHeading() string {
 	if len(b.Lead) > 0 {
@@ -175,6 +188,9 @@ func (b *Brief) arrange(terms []Fact) {
 				b.Lead = append(b.Lead, f)
 				continue
 			}
+		case f.Name == "rules.descriptor" && len(signersOf(b.Command).keys) > 0:
+			b.Lead = append(b.Lead, signersOf(b.Command).facts()...)
+			continue
 		case pays && f.Name == "name":
 			f.Name = "wallet"
 		case pays && f.Name == "chain" && chains[transfer.Transfer.ChainID] != "":

@@ -58,6 +58,9 @@ var replacedAddress = regexp.MustCompile(`^(.*) changes from "(` + address.Strin
 
 // changeOfRules puts an old address above the new one, because in a sentence nobody sees that one digit differs.
 func changeOfRules(line string) []Fact {
+	if strings.HasPrefix(line, `descriptor changes from unset to "`) { // the signed terms have its keys
+		return []Fact{{Name: "change", Value: "the wallet gets its descriptor, which can never be changed", Warns: true}}
+	}
 	m := replacedAddress.FindStringSubmatch(line)
 	if m == nil {
 		return []Fact{{Name: "change", Value: line}}

@@ -40,6 +40,9 @@ func walletAct(command fsm.Command, terms []Fact) string {
 	case fsm.SignRescue:
 		return "rescue funds: " + transferAct(fsm.SignTransfer(c), terms)
 	case fsm.SetWalletRules:
+		if s := signersOf(c); len(s.keys) > 0 {
+			return fmt.Sprintf("change the rules of wallet %s, whose funds %s keys can spend", c.Name, s.threshold)
+		}
 		return "change the rules of wallet " + string(c.Name)
 	case fsm.ChangeAddressList:
 		return listChange(c)

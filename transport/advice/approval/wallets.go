@@ -28,10 +28,14 @@ const (
 // Lookalike names the warning of a new address that a headline shows like a known one.
 const Lookalike = "lookalike"
 
+// SignedBefore names the warning of a transfer that the wallet's history has already.
+const SignedBefore = "signed before"
+
 // Client is the part of the API that Wallets calls.
 type Client interface {
 	Explain(context.Context, *vaultpb.ExplainRequest, ...grpc.CallOption) (*vaultpb.ExplainReply, error)
 	GetWallet(context.Context, *vaultpb.GetWalletRequest, ...grpc.CallOption) (*vaultpb.WalletReply, error)
+	GetWalletAddress(context.Context, *vaultpb.GetWalletAddressRequest, ...grpc.CallOption) (*vaultpb.WalletAddressReply, error)
 	WalletHistory(context.Context, *vaultpb.WalletHistoryRequest, ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error)
 }
 
@@ -51,9 +55,12 @@ type walletReport struct {
 	noWallet, noHistory string // why that part is not known
 }
 
-// Report adds whether the destinations of an open transfer were paid before, and what remains of its limits. If the node does not
-// tell, the brief says so.
+// Report adds whether the destinations of an open transfer were paid before, and what remains of its limits. For the rules of a
+// multisig wallet, it adds which key is the cluster's. If the node does not tell, the brief says so.
 func (ws *Wallets) Report(ctx context.Context, b *Brief) {
+	if s := signersOf(b.Command); b.open && len(s.keys) > 0 {
+		b.Reported = slices.Insert(b.Reported, 1, ws.ownKey(ctx, fsm.KeyOf(b.Command), s))
+	}
 	c, pays := transferOf(b.Command)
 	if !pays || !b.open {
 		return
@@ -66,7 +73,7 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 		if ws.known[b.Wallet] == nil {
 			ws.known[b.Wallet] = ws.ask(ctx, b.Wallet)
 		}
-		facts = append(facts, ws.known[b.Wallet].paid(c.Transfer)...)
+		facts = slices.Concat(facts, toContracts(c), ws.known[b.Wallet].signedBefore(c), ws.known[b.Wallet].paid(c.Transfer))
 		if _, rescues := b.Command.(fsm.SignRescue); !rescues { // no limit applies to a rescue
 			facts = append(facts, ws.known[b.Wallet].limits(c)...)
 		}
@@ -74,25 +81,31 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 	b.Reported = slices.Insert(b.Reported, 1, facts...)
 }
 
-func (ws *Wallets) ask(ctx context.Context, name string) *walletReport {
-	why := func(err error) string { return "not known: " + plain.Text(kind.Received(err).Error()) }
-	// Trying without the right would leave a refusal in the logs.
+func notKnown(err error) string { return "not known: " + plain.Text(kind.Received(err).Error()) }
+
+// mayRead asks first, because trying without the right would leave a refusal in the logs.
+func (ws *Wallets) mayRead(ctx context.Context, name string) error {
 	may, err := ws.client.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadKey), Path: name})
 	if err == nil && !may.GetAllowed() {
-		err = kind.New(kind.Denied, "you may not read this wallet", nil)
+		return kind.New(kind.Denied, "you may not read this wallet", nil)
 	}
+	return err
+}
+
+func (ws *Wallets) ask(ctx context.Context, name string) *walletReport {
+	err := ws.mayRead(ctx, name)
 	var reply *vaultpb.WalletReply
 	if err == nil {
 		reply, err = ws.client.GetWallet(ctx, &vaultpb.GetWalletRequest{Name: name})
 	}
 	if err != nil {
-		return &walletReport{noWallet: why(err), noHistory: why(err)}
+		return &walletReport{noWallet: notKnown(err), noHistory: notKnown(err)}
 	}
 	w, q := &walletReport{wallet: reply.GetWallet()}, &vaultpb.WalletHistoryRequest{Name: name, NewestFirst: true, PageSize: historyPage}
 	for range historyPages {
 		page, err := ws.client.WalletHistory(ctx, q)
 		if err != nil {
-			w.noHistory = why(err)
+			w.noHistory = notKnown(err)
 			return w
 		}
 		w.history, w.partial = append(w.history, page.GetItems()...), w.partial || page.GetArchived() != nil
@@ -117,6 +130,49 @@ func (w *walletReport) searched() string {
 	ends := []time.Time{w.history[0].GetTime().AsTime(), w.history[len(w.history)-1].GetTime().AsTime()}
 	slices.SortFunc(ends, time.Time.Compare)
 	return fmt.Sprintf("searched only %s, from %s to %s", plain.Count(len(w.history), "transaction"), plain.Date(ends[0]), plain.Date(ends[1]))
+}
+
+// toContracts warns of payments to the contract of a token that the transfer moves.
+func toContracts(c fsm.SignTransfer) (all []Fact) {
+	for _, a := range c.Terms.Assets {
+		if slices.ContainsFunc(c.Transfer.Payments, func(p fsm.Payment) bool { return p.To == a.Contract && p.Allowance == fsm.NoAllowance }) {
+			all = append(all, Fact{Name: "recipient", Warns: true,
+				Value: "it is the contract or mint of " + a.Symbol + " itself, and what is paid to it is usually lost"})
+		}
+	}
+	return all
+}
+
+// signedBefore warns if the wallet has signed the same payments with the same memo, under any withdrawal id. It names the latest time.
+func (w *walletReport) signedBefore(c fsm.SignTransfer) []Fact {
+	t := c.Transfer
+	same := func(p fsm.Payment, signed *vaultpb.WalletPayment) bool {
+		a, listed := assetOf(c.Terms, p.Token)
+		if !listed {
+			a.Symbol = p.Token
+		}
+		return p.To == signed.GetTo() && p.Allowance == fsm.NoAllowance && !signed.GetAllowance() && a.Symbol == signed.GetAsset() &&
+			decimal(inUnits(p.Amount.Int(), a), a) == plain.Amount(signed.GetAmount())
+	}
+	var last *vaultpb.SignedTransaction
+	for _, s := range w.history {
+		later := last == nil || s.GetTime().AsTime().After(last.GetTime().AsTime())
+		if later && s.GetChainId() == t.ChainID && s.GetMemo() == t.Memo && slices.EqualFunc(t.Payments, s.GetPayments(), same) {
+			last = s
+		}
+	}
+	if last == nil {
+		return nil
+	}
+	what, risk := "transaction "+last.GetId(), "Unless this request replaces that transaction, it is a second payment"
+	if id := last.GetWithdrawalId(); id != "" {
+		what = "withdrawal " + id + ", " + what
+	}
+	if family := c.Terms.Family; family != "" && !family.Replaces() { // the families that Terms do not name have replacements
+		risk = "The chain can execute both: if this is a retry, check that the first has expired without being executed"
+	}
+	return []Fact{{Name: SignedBefore, Warns: true,
+		Value: fmt.Sprintf("the wallet signed this same transfer on %s (%s). %s", plain.Date(last.GetTime().AsTime()), what, risk)}}
 }
 
 // earlier is the latest payment to an address.

@@ -47,9 +47,10 @@ func (k *Keeper) request(s *fsm.State, r *fsm.ChangeRequest) Request {
 	out := Request{ChangeRequest: r, State: r.Ended}
 	out.Command, _ = fsm.DecodeCommand(r.Command) // the state machine has encoded it
 	now, _ := k.plane.Clock.Known()
-	if open := r.Open(max(s.Time(), fsm.TimeOf(now))); open && s.Wallets().Outdates(r, out.Command) {
+	open, outdated := r.Open(max(s.Time(), fsm.TimeOf(now))), s.Wallets().WhyOutdated(r, out.Command)
+	if open && outdated != "" {
 		shown := *r
-		shown.Reason = "the wallet's rules have changed since it was opened"
+		shown.Reason = outdated
 		out.ChangeRequest, out.State = &shown, fsm.RequestOutdated
 	} else if open && s.Approvals().Approved(r) {
 		out.State = Approved

@@ -60,5 +60,7 @@ func (a account) Recover(private []byte, _ []hd.Path) (chain.Secrets, error) {
 	}
 	defer secret.Wipe()
 	recovered, err := a.wallet.Recover(secret)
-	return chain.Secrets{XPrv: recovered.XPrv, Descriptors: recovered.Descriptors, Electrum: recovered.Electrum}, err
+	return chain.Secrets{
+		XPrv: recovered.XPrv, Descriptors: recovered.Descriptors, Electrum: recovered.Electrum, Cosigners: recovered.Cosigners,
+	}, err
 }

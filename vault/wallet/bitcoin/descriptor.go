@@ -1,6 +1,7 @@
 package bitcoin
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"strings"
 
@@ -52,6 +53,7 @@ type Recovered struct {
 	Descriptors []string // for importdescriptors of Bitcoin Core
 	Electrum    string   // for Electrum's restore; empty for Taproot, which it cannot spend
 	XPrv        string   // of a multisig wallet, whose descriptors have other keys too
+	Cosigners   []string // the other signers of a multisig wallet, as Electrum's wizard takes them
 }
 
 // Recover writes out the wallet's private key.
@@ -87,7 +89,21 @@ func (w Wallet) recoverMultisig(secret hd.Secret) Recovered {
 		return s.xpub()
 	})
 	electrum := secret.ExtendedPrivate(w.Network.version(hd.MultisigZPrv, hd.MultisigVPrv))
-	return Recovered{XPrv: xprv, Descriptors: descriptors, Electrum: electrum}
+	return Recovered{XPrv: xprv, Descriptors: descriptors, Electrum: electrum, Cosigners: w.cosigners()}
+}
+
+// cosigners returns the Zpubs or Vpubs of the other signers; none before the wallet has its descriptor.
+func (w Wallet) cosigners() (all []string) {
+	if w.policy == nil {
+		return nil
+	}
+	version := binary.BigEndian.AppendUint32(nil, uint32(w.Network.version(hd.MultisigZPub, hd.MultisigVPub)))
+	for _, s := range w.policy.signers {
+		if key, err := s.account.CloneWithVersion(version); err == nil && !s.is(w.Account) { // only a version of another length fails
+			all = append(all, key.String())
+		}
+	}
+	return all
 }
 
 func (w Wallet) descriptors(key string) []string {

@@ -39,7 +39,7 @@ func TestWhatARecoveryWritesIsImported(t *testing.T) {
 		}
 		for text, want := range map[string]string{
 			first + "q": "checksum", `"` + first + `"`: "quotes", "sh(" + first + ")": "must be", h.Descriptors()[0]: "public key",
-			first + "\n" + function + "(" + master + "/0/*)": "several accounts",
+			first + "\n" + function + "(" + master + "/0/*)": "several accounts", "wsh(sortedmulti(2," + master + "/0/*))": "the field xprv",
 		} {
 			if _, _, err := (Chain{}).FromExtended([]byte(text), plan, ""); !errors.Is(err, hd.ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)

@@ -119,7 +119,8 @@ type Secrets struct {
 	XPrv        string // of the account
 	Descriptors []string
 	Electrum    string
-	KeyFile     string // the content of the file that the chain's command line reads
+	Cosigners   []string // the public keys that Electrum needs beside it
+	KeyFile     string   // the content of the file that the chain's command line reads
 }
 
 // AddressKey is the private key of one address.

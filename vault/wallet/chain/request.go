@@ -2,6 +2,7 @@ package chain
 
 import (
 	"errors"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -59,6 +60,10 @@ type Decoded struct {
 	// approval covers only the Transfer, so leave out of it what changes on a retry, such as the fee or a recent block.
 	Command fsm.SignTransfer
 	Inputs  []hsm.WalletInput
+	// Expiration is when the chain stops accepting the transaction; zero if it names no time. The chain accepts it only within
+	// Lifetime before that.
+	Expiration fsm.Time
+	Lifetime   time.Duration
 	// Assemble takes one signature for each input.
 	Assemble func(signatures [][]byte) (Signed, error)
 }
@@ -75,5 +80,9 @@ type Signed struct {
 	ID                           string // the transaction's hash or id, or the message's digest
 	Transaction, Signature, PSBT []byte
 	Text                         string // the transaction as the chain's nodes take it, unless that is 0x and hex, or a PSBT
-	Index                        uint64 // of the state that released it; a chain leaves it zero
+
+	// A chain leaves the rest zero.
+	Index      uint64   // of the state that released it
+	Expiration fsm.Time // as in Decoded
+	Warnings   []string
 }

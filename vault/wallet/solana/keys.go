@@ -109,6 +109,6 @@ func (a account) Recover(seed []byte, _ []hd.Path) (chain.Secrets, error) {
 	}
 	return chain.Secrets{
 		Keys:    []chain.AddressKey{{Address: a.address.String(), PrivateKey: base58.Encode(pair)}},
-		KeyFile: strings.ReplaceAll(fmt.Sprint([]byte(pair)), " ", ","),
+		KeyFile: strings.ReplaceAll(fmt.Sprintf("%d", pair), " ", ","),
 	}, nil
 }

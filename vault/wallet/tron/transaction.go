@@ -72,6 +72,7 @@ type transaction struct {
 	amount    *big.Int // that is paid, or staked
 	memo      string
 	feeLimit  uint64
+	expires   uint64 // in Unix milliseconds
 }
 
 func parseTransaction(raw []byte) (t transaction, _ error) {
@@ -86,7 +87,7 @@ func parseTransaction(raw []byte) (t transaction, _ error) {
 	case !utf8.Valid(m.blobs["data"]):
 		return t, fmt.Errorf("%w: the memo is not text in UTF-8", chain.ErrRefused)
 	}
-	t = transaction{raw: raw, memo: string(m.blobs["data"]), feeLimit: m.numbers["fee_limit"]}
+	t = transaction{raw: raw, memo: string(m.blobs["data"]), feeLimit: m.numbers["fee_limit"], expires: m.numbers["expiration"]}
 	if t.contract, m, err = readContract(m.blobs["contract"]); err != nil {
 		return t, err
 	}

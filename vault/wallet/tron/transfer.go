@@ -4,12 +4,17 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
+
+// lifetime is how far an expiration may be ahead of the head block.
+const lifetime = 24 * time.Hour
 
 // Decode implements chain.Account.
 func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
@@ -29,6 +34,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 		return d, err
 	}
 	d.Command = fsm.SignTransfer{Fee: fsm.UnitsOf(t.maxFee()), Size: uint32(t.size())}
+	d.Expiration, d.Lifetime = fsm.Time(min(t.expires, math.MaxInt64)), lifetime
 	d.Reaches(sender.Path)
 	if r.ToPath != "" {
 		own, err := a.keys.Child(r.ToPath)
@@ -89,8 +95,8 @@ func (t *transaction) transfer(own bool) (fsm.Transfer, error) {
 	case own:
 		x.Delegation = fsm.Delegation{To: p.To, Staked: p.Amount}
 	default:
-		return x, fmt.Errorf("%w: energy is delegated only to the wallet's own addresses; if %s is one, name its path in to_path",
-			chain.ErrRefused, t.to)
+		return x, fmt.Errorf("%w: energy is delegated only to the wallet's own addresses; if %s is one, name its path with --to-path "+
+			"(to_path in the API)", chain.ErrRefused, t.to)
 	}
 	return x, nil
 }

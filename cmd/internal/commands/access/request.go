@@ -145,8 +145,8 @@ func requestList(e *cli.Env) *cobra.Command {
 			ask := func(ctx context.Context, q *vaultpb.ListRequestsRequest, opts ...grpc.CallOption) (*vaultpb.ListRequestsReply, error) {
 				page, err := c.ListRequests(ctx, q, opts...)
 				for _, r := range page.GetItems() {
-					if acts[r.GetId()] = actOf(r); !e.Structured() && paysLookalike(ctx, wallets, r) {
-						acts[r.GetId()] = "LOOKALIKE ADDRESS: " + acts[r.GetId()]
+					if acts[r.GetId()] = actOf(r); !e.Structured() {
+						acts[r.GetId()] = flagsOf(ctx, wallets, r) + acts[r.GetId()]
 					}
 				}
 				return page, err

@@ -25,21 +25,27 @@ func actOf(r *vaultpb.ChangeRequest) string {
 	if err != nil {
 		return approval.Unreadable
 	} else if b.Wallet != "" {
-		return b.Headline + " (" + b.Wallet + ")"
+		return b.Headline + " (" + strings.Join(append([]string{b.Wallet}, b.Distinction()...), ", ") + ")"
 	}
 	return b.Headline
 }
 
-// paysLookalike reports whether a list would show a request like a payment to a known address, although it goes to another one.
-func paysLookalike(ctx context.Context, wallets *approval.Wallets, r *vaultpb.ChangeRequest) bool {
+// flagsOf goes before a request in a list, if it looks like a payment to a known address but is not, or may pay a second time.
+func flagsOf(ctx context.Context, wallets *approval.Wallets, r *vaultpb.ChangeRequest) (flags string) {
 	b, err := approval.Read(r, time.Now())
 	if err != nil {
-		return false
+		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, walletTime)
 	defer cancel()
 	wallets.Report(ctx, &b)
-	return slices.ContainsFunc(b.Reported, func(f approval.Fact) bool { return f.Name == approval.Lookalike })
+	if slices.ContainsFunc(b.Reported, func(f approval.Fact) bool { return f.Name == approval.Lookalike }) {
+		flags += "LOOKALIKE ADDRESS: "
+	}
+	if slices.ContainsFunc(b.Reported, func(f approval.Fact) bool { return f.Name == approval.SignedBefore }) {
+		flags += "SIGNED BEFORE: "
+	}
+	return flags
 }
 
 // inWords is a request for people. If nobody will read it, it is only checked, and the node is asked nothing more.

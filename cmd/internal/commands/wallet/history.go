@@ -36,6 +36,9 @@ func effect(o cli.Object) any {
 		if p.Get("own") == true {
 			part += " (own)"
 		}
+		if id := cli.TextOf(p.Get("withdrawal_id")); id != "" {
+			part += " for withdrawal " + id
+		}
 		parts = append(parts, part)
 	}
 	if d, is := o.Get("delegation").(cli.Object); is {
@@ -43,6 +46,9 @@ func effect(o cli.Object) any {
 	}
 	if memo := cli.TextOf(o.Get("memo")); memo != "" {
 		parts = append(parts, fmt.Sprintf("memo %q", memo))
+	}
+	if id := cli.TextOf(o.Get("withdrawal_id")); id != "" {
+		parts = append(parts, "withdrawal "+id)
 	}
 	change, _ := cli.RowsOf(o.Get("change"))
 	for _, c := range change {

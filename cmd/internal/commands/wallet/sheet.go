@@ -12,7 +12,7 @@ import (
 )
 
 const sheetColumns = "time id kind entry amount asset address path outpoint withdrawal_id chain_id from nonce replaces contract method " +
-	"by approved rescue"
+	"by approved rescue memo"
 
 // sheetRow is one amount of a transaction in the history's CSV.
 type sheetRow struct {
@@ -35,6 +35,7 @@ type sheetRow struct {
 	By         string `json:"by"`
 	Approved   bool   `json:"approved"`
 	Rescue     bool   `json:"rescue"`
+	Memo       string `json:"memo"`
 }
 
 func writeSheet(ctx context.Context, c *client.Client, name string, sheet *cli.Listing) error {
@@ -61,7 +62,7 @@ func sheetRows(t *vaultpb.SignedTransaction) (all []sheetRow) {
 	base := sheetRow{
 		Time: t.GetTime().AsTime().Format(time.RFC3339), ID: t.GetId(), Kind: t.GetKind(), Withdrawal: t.GetWithdrawalId(), From: t.GetFrom(),
 		Nonce: t.GetNonce(), Replaces: t.GetReplaces(), Contract: t.GetContract(), Method: t.GetMethod(), By: t.GetBy(),
-		Approved: t.GetApproved(), Rescue: t.GetRescue(),
+		Approved: t.GetApproved(), Rescue: t.GetRescue(), Memo: t.GetMemo(),
 	}
 	if t.GetChainId() != 0 {
 		base.ChainID = strconv.FormatUint(t.GetChainId(), 10)

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -111,13 +112,21 @@ func signCommand(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer warn(e, reply.GetWarnings())
+			if at := reply.GetExpiresAt(); at != nil && !e.Structured() {
+				defer e.Say("The transaction expires at %s.", at.AsTime().Format(time.RFC3339))
+			}
 			if len(reply.GetPsbt()) > 0 && len(reply.GetTransaction()) == 0 {
+				if field := e.Flags.Field; field == "hex" || field == "transaction" { // a script would broadcast an empty line
+					return kind.New(kind.Conflict, "the wallet has signed, but the transaction needs more signers and cannot be broadcast yet",
+						map[string]string{kind.MetaTry: "the same command without --field, and give the signed PSBT to another signer"})
+				}
 				defer e.Say("The transaction is not finished: give the signed PSBT to another signer.")
 			}
 			return showSigned(e, reply, out)
 		})
 	c.Long = `Sign a transaction or a message. The command prints an Ethereum transaction or a message's signature in hex, and a PSBT in
-base64. For Bitcoin, --field hex prints the finished transaction, once it has enough signers. Nothing is broadcast.
+base64. For Bitcoin, --field hex prints the finished transaction, and fails if it needs more signers. Nothing is broadcast.
 
 An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction is the JSON that TronWeb or a node has built, or its
 raw_data_hex, and is printed in hex. A Solana transaction or its message is in binary, base64, base58 or hex, and is printed in base64.
@@ -164,16 +173,19 @@ func checkCommand(e *cli.Env) *cobra.Command {
 			if err := e.PrintText(reply, explanation(reply)); err != nil {
 				return err
 			}
+			warn(e, reply.GetWarnings())
 			switch reply.GetDecision() {
 			case "refused":
 				return kind.New(kind.Denied, reply.GetReason(), map[string]string{kind.MetaTry: "conclave wallet rules " + name})
 			case "needs-approval":
-				return kind.New(kind.NeedsApproval, reply.GetReason(), map[string]string{kind.MetaTry: "conclave wallet sign, which opens the request"})
+				const try = "conclave wallet sign, which opens a request unless you have one"
+				return kind.New(kind.NeedsApproval, reply.GetReason(), map[string]string{kind.MetaTry: try})
 			}
 			return nil
 		})
 	c.Long = `Decode a transaction, and show what the rules decide and what the limits would be afterwards. Nothing is signed or spent, and
-no request is opened. The command exits with code 0 if the rules allow it, with 5 if approvers must agree, and with 4 if they refuse.`
+no request is opened. The command exits with code 0 if the rules allow it or your request for it is approved, with 5 if approvers must
+agree first, and with 4 if the rules refuse.`
 	flags.add(c)
 	return c
 }
@@ -182,7 +194,16 @@ func explanation(reply *vaultpb.CheckTransactionReply) string {
 	rows := []string{"decision\t" + reply.GetDecision()}
 	for _, word := range reply.GetTransfer() {
 		name, value, _ := strings.Cut(quote.Line(word), ": ")
+		if name == "fee at most" { // approvers sign this bound for every transaction of the transfer
+			name = "fee ceiling"
+		}
 		rows = append(rows, name+"\t"+value)
+	}
+	if fee := reply.GetMaxFee(); fee != "" {
+		rows = append(rows, "fee at most\t"+quote.Line(fee))
+	}
+	if at := reply.GetExpiresAt(); at != nil {
+		rows = append(rows, "expires\t"+at.AsTime().Format(time.RFC3339))
 	}
 	text := table(rows) + limitsTable(reply.GetLimits())
 	if confirmed := reply.GetConfirmationText(); confirmed != "" {
