@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ func TestHotWallet(t *testing.T) {
 	p.write("rules.yaml", b.Take("yaml"))
 	p.write("btc.yaml", b.Take("yaml"))
 	p.write("tron.yaml", b.Take("yaml"))
+	p.write("sol.yaml", b.Take("yaml"))
 	for _, name := range []string{"pay", "theft", "large", "rescue"} {
 		p.write(name+".json", b.Take("json"))
 	}
@@ -46,7 +48,7 @@ func TestHotWallet(t *testing.T) {
 	p.sees(b, "wallet sign", `^0x02f8`)
 	p.sees(b, "wallet history", `4 ETH to 0x1111`, `7 ETH to 0x3333`)
 	p.sees(b, "wallet history", `^time,id,kind,entry,amount,asset,address,`,
-		`,transfer,payment,7,ETH,0x3333.*,true,false$`, `,max_fee,0.00063,`)
+		`,transfer,payment,7,ETH,0x3333.*,true,false,$`, `,max_fee,0.00063,`)
 
 	p.write("tighter.yaml", strings.Replace(admin.ok(t, "wallet", "rules", "treasury/hot").out, `per_period: "20"`, `per_period: "12"`, 1))
 	p.sees(b, "wallet set-rules", `^1 +ETH +11 +1 +6 +any$`)
@@ -58,8 +60,9 @@ func TestHotWallet(t *testing.T) {
 
 	p.sees(b, "wallet create", `^chain +tron`)
 	p.sees(b, "wallet address", `^T\w{33}$`)
-	p.write("usdt.json", tronTransfer(t, strings.TrimSpace(admin.ok(t, "wallet", "address", "treasury/tron").out)))
+	p.write("usdt.json", tronTransfer(t, strings.TrimSpace(admin.ok(t, "wallet", "address", "treasury/tron", "--path", "0/41").out)))
 	p.sees(b, "wallet sign", `^0a[0-9a-f]+$`)
+	p.sees(b, "wallet address", `^\w{42,44}$`)
 
 	p.sees(b, "wallet sign", `this rescues its funds`)
 	p.sees(b, "wallet sign", `^0x02f8`)
@@ -76,8 +79,9 @@ func tronTransfer(t *testing.T, sender string) string {
 		t.Fatal(err)
 	}
 	const answer = `{"result": {"result": true}, "transaction": {"raw_data_hex": "0a02000122080101010101010101` +
-		`40e0bcd4f7ac345aae01081f12a9010a31%x12740a1541%x121541a614f803b6fd780986a42c78ec9c7f77e6ded13c2244a9059cbb%064x%064x90018087a70e"}}`
-	return fmt.Sprintf(answer, "type.googleapis.com/protocol.TriggerSmartContract", owner, 7, 25_000_000)
+		`40%x5aae01081f12a9010a31%x12740a1541%x121541a614f803b6fd780986a42c78ec9c7f77e6ded13c2244a9059cbb%064x%064x90018087a70e"}}`
+	expiration := binary.AppendUvarint(nil, uint64(time.Now().Add(time.Hour).UnixMilli()))
+	return fmt.Sprintf(answer, expiration, "type.googleapis.com/protocol.TriggerSmartContract", owner, 7, 25_000_000)
 }
 
 // TestWalletRules runs that page's examples.
