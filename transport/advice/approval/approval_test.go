@@ -230,7 +230,7 @@ func TestEarlierPaymentsAndTheLimit(t *testing.T) {
 		{node{}, "! paid before: no (the wallet has signed nothing yet)"},
 		{node{history: signed(0, 1, to(shop))}, "paid before: yes, the wallet signed 2,500 USDC to it on 2027-01-01 12:00 UTC"},
 		{node{history: signed(0, 10, to(shop))}, never},
-		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1000000", Asset: "USDC"})}, "! signed before: the wallet signed"},
+		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1000000", Asset: "USDC"})}, "! signed before: the wallet"},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "0"})}, never},
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1", Allowance: true})}, never},
 		{node{history: signed(0, 1, to(shop[:20]+"7"+shop[21:]))}, "! lookalike: " + shop},

@@ -135,7 +135,8 @@ func (w *walletReport) searched() string {
 // toContracts warns of payments to the contract of a token that the transfer moves.
 func toContracts(c fsm.SignTransfer) (all []Fact) {
 	for _, a := range c.Terms.Assets {
-		if slices.ContainsFunc(c.Transfer.Payments, func(p fsm.Payment) bool { return p.To == a.Contract && p.Allowance == fsm.NoAllowance }) {
+		paysIt := func(p fsm.Payment) bool { return p.To == a.Contract && p.Allowance == fsm.NoAllowance }
+		if slices.ContainsFunc(c.Transfer.Payments, paysIt) {
 			all = append(all, Fact{Name: "recipient", Warns: true,
 				Value: "it is the contract or mint of " + a.Symbol + " itself, and what is paid to it is usually lost"})
 		}

@@ -38,8 +38,9 @@ func keyOfDescriptors(text []byte, script Script) (key []byte, _ error) {
 	for descriptor := range bytes.FieldsSeq(text) {
 		parts := rangedDescriptor.FindSubmatch(descriptor)
 		if script == Multisig || bytes.HasPrefix(descriptor, []byte("wsh(")) {
-			return nil, fmt.Errorf("%w: a multisig wallet is not imported from a descriptor: give only this signer's xprv (the field xprv of "+
-				"a recovered wallet) with the script multisig, and put the descriptor, with xpubs, into the rules", hd.ErrInvalid)
+			return nil, fmt.Errorf("%w: a multisig wallet is not imported from a descriptor: give only this signer's xprv "+
+				"(the field xprv of a recovered wallet) with the script multisig, and put the descriptor, with xpubs, into the rules",
+				hd.ErrInvalid)
 		} else if parts == nil {
 			return nil, fmt.Errorf("%w: a descriptor must be wpkh(KEY/0/*) or tr(KEY/0/*), or the same for the branch 1", hd.ErrInvalid)
 		}

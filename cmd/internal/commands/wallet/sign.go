@@ -118,7 +118,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 			}
 			if len(reply.GetPsbt()) > 0 && len(reply.GetTransaction()) == 0 {
 				if field := e.Flags.Field; field == "hex" || field == "transaction" { // a script would broadcast an empty line
-					return kind.New(kind.Conflict, "the wallet has signed, but the transaction needs more signers and cannot be broadcast yet",
+					return kind.New(kind.Conflict, "the wallet has signed, but the transaction needs more signers",
 						map[string]string{kind.MetaTry: "the same command without --field, and give the signed PSBT to another signer"})
 				}
 				defer e.Say("The transaction is not finished: give the signed PSBT to another signer.")
