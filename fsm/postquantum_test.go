@@ -85,7 +85,8 @@ func postQuantumCluster(t *testing.T) (*stage, fsm.Master) {
 	s.turnsDown(dealOf(open, false), fsm.CodeInvalid, "backup key")
 	s.turnsDown(changed(dealOf(open, true), func(c *fsm.PublishDeal) { c.Deal.Commitments = deal(open.Roster).Commitments }),
 		fsm.CodeInvalid, "one commitment more")
-	s.turnsDown(changed(dealOf(open, true), func(c *fsm.PublishDeal) { c.Deal.Commitments[2] = make([]byte, 49) }), fsm.CodeInvalid, "to a share")
+	s.turnsDown(changed(dealOf(open, true), func(c *fsm.PublishDeal) { c.Deal.Commitments[2] = make([]byte, 49) }), fsm.CodeInvalid,
+		"to a share")
 	s.turnsDown(changed(dealOf(open, true), func(c *fsm.PublishDeal) { c.Deal.Shares = c.Deal.Shares[1:] }), fsm.CodeInvalid, "2 shares for 3")
 	s.must(dealOf(open, true))
 	if !s.ceremony(open.ID).Deal.PostQuantum() {

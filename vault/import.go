@@ -173,7 +173,8 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	}
 	h := &heldImport{
 		ImportKey: ImportKey{
-			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: key.Form(), PublicKey: key.PublicKey(),
+			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: key.Form(),
+			PublicKey: key.PublicKey(),
 			ExpiresAt: ks.plane.Now().Add(importKeyLife).UTC(), Index: ks.plane.Applied(), InDevice: ks.token.Info().Opaque,
 		},
 		owner: q.Caller, key: key, deadline: time.Now().Add(importKeyLife),
@@ -260,7 +261,8 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	r, err := ks.plane.Write(ctx, c, id, []any{n, w.ImportKey, sha256.Sum256(w.Bytes)}, fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From})
+	r, err := ks.plane.Write(ctx, c, id, []any{n, w.ImportKey, sha256.Sum256(w.Bytes)},
+		fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From})
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -268,7 +270,8 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 }
 
 // ImportVersion is Import for the next version of a key that was imported. alg may be empty.
-func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, alg hsm.Algorithm, w Wrapped) (fsm.Key, uint64, error) {
+func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, alg hsm.Algorithm,
+	w Wrapped) (fsm.Key, uint64, error) {
 	cmd := fsm.ImportVersion{Next: fsm.RotateKey{Name: name}}
 	if err := ks.plane.Authorize(ctx, c, fsm.ActionOf(cmd), ks.plane.State().Concerned(cmd)); err != nil {
 		return fsm.Key{}, 0, err

@@ -20,14 +20,15 @@ const (
 	importKeyLife = time.Hour
 	// maxImportKeys bounds those that wait for their material in one token: each costs memory there and seconds of a processor.
 	maxImportKeys = 16
-	// spareImportKeys more may wait, each of an identity that has no other here: else one who may import could keep everybody from it, hour after hour.
-	// Each administrator has one beyond that, because he may have to import a stolen key in order to report it.
+	// spareImportKeys more may wait, each for an identity that has no other here, so that one caller cannot keep everybody from importing.
+	// Each administrator has one beyond that, because they may have to import a stolen key in order to report it.
 	spareImportKeys = 48
 	// maxOutcomes bounds the used ones that are remembered, some 5 KiB each; the oldest is forgotten first.
 	maxOutcomes = 1000
 )
 
-// ImportKey is what a client wraps material to. Its private half is in the token of Node only, for one import of Name with Algorithm; an open one has no Algorithm, and takes any key.
+// ImportKey is what a client wraps material to. Its private half is in the token of Node only, for one import of Name with Algorithm; an
+// open one has no Algorithm, and takes any key.
 type ImportKey struct {
 	ID        string        `cbor:"id"` // NODE/UUID
 	Node      fsm.NodeID    `cbor:"node"`
@@ -135,7 +136,8 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	h, found := k.held[q.ImportKey]
 	switch {
 	case !found || !now.Before(h.deadline) || h.owner.ID != q.Caller.ID:
-		return nil, fmt.Errorf("%w: you have no import key %.100q on this node. An import key works once, expires after %s, and is lost when the node is sealed or restarted; make a new one with: conclave key import-key create",
+		return nil, fmt.Errorf("%w: you have no import key %.100q on this node. An import key works once, expires after %s, and is lost "+
+			"when the node is sealed or restarted; make a new one with: conclave key import-key create",
 			guard.ErrNotFound, q.ImportKey, importKeyLife)
 	case h.Algorithm != "" && (h.Name != q.Name || h.Algorithm != q.Algorithm):
 		return nil, fmt.Errorf("%w: this import key is only for key %s with algorithm %s", control.ErrInvalid, h.Name, h.Algorithm)

@@ -99,7 +99,8 @@ func (c *ownCluster) despiteCarol(t *testing.T) {
 	begun := manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony new", here...)
 	id := c.admin.field(t, "ceremony", append(begun, c.as("alice")...)...)
 	c.admin.refuses(t, 4, "alice, who started ceremony", append([]string{"ceremony", "abort", id, "--reason", "no"}, c.as("carol")...)...)
-	c.admin.ok(t, append(manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony ID", append(here, "--ceremony ID", "--ceremony "+id)...), c.as("bob")...)...)
+	c.admin.ok(t, append(manualtest.Says(t, "recovery.md#last-administrator", "ceremony appoint --ceremony ID",
+		append(here, "--ceremony ID", "--ceremony "+id)...), c.as("bob")...)...)
 	if _, err := os.Stat(erin + ".crt"); err != nil {
 		t.Error(err)
 	}

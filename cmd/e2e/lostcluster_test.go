@@ -43,7 +43,8 @@ func (c *ownCluster) answered(t *testing.T, book *manualtest.Page, asked outcome
 // appoint makes dora the administrator, as the page for it says.
 func (c *ownCluster) appoint(t *testing.T) {
 	t.Helper()
-	book, file := manualtest.Excerpt(t, "recovery.md#last-administrator", "", "ceremony appoint --ceremony new"), filepath.Join(c.secrets, "dora")
+	book, file := manualtest.Excerpt(t, "recovery.md#last-administrator", "", "ceremony appoint --ceremony new"),
+		filepath.Join(c.secrets, "dora")
 	var made struct {
 		Key string `json:"key_sha256"`
 	}

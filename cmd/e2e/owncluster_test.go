@@ -176,7 +176,8 @@ func (c *cluster) secret(t *testing.T, name, content string) string {
 // found founds the cluster on the first node and starts it.
 func (c *ownCluster) found(t *testing.T, flags ...string) {
 	t.Helper()
-	o := c.admin.ok(t, append(manualtest.Says(t, "first-cluster.md#manual-setup", "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets), flags...)...)
+	o := c.admin.ok(t, append(manualtest.Says(t, "first-cluster.md#manual-setup", "init", "n1.yaml", c.nodes[0].config(), "admin/", c.secrets),
+		flags...)...)
 	for line := range strings.Lines(o.out) {
 		m := exportLine.FindStringSubmatch(strings.TrimSpace(line))
 		if m == nil {
@@ -248,7 +249,8 @@ func (c *ownCluster) genesis(t *testing.T) {
 	desk.dir = t.TempDir()
 	desk.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony invite")...)
 	for _, name := range custodians {
-		desk.ok(t, slices.Concat(manualtest.Says(t, "first-cluster.md#manual-setup", "custodian accept", "alice", name), declares(name), c.as(name)[2:])...)
+		desk.ok(t, slices.Concat(manualtest.Says(t, "first-cluster.md#manual-setup", "custodian accept", "alice", name), declares(name),
+			c.as(name)[2:])...)
 		move(t, filepath.Join(desk.dir, name+".identity"), c.custodian(name))
 		mode(t, c.custodian(name), 0o600)
 	}

@@ -235,7 +235,8 @@ func TestAlerts(t *testing.T) {
 	admin.exits(t, 5, "key", "deactivate", "secret-name", "--reason", "old", "--yes", "-o", "json").decode(t, &opened)
 	shows(admin, "[{approvals-waiting } {keys-ending } {refusals-repeated m2}]")
 	shows(olga, "[]")
-	if err := errors.Join(admin.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts")...).has("next: conclave request list"), admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
+	if err := errors.Join(admin.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts")...).has("next: conclave request list"),
+		admin.ok(t, "status").has("refusals-repeated; see: conclave alerts")); err != nil {
 		t.Error(err)
 	}
 	r.gets(t, "the request", func(e ocsfEvent) bool { return e.Finding.Title == "approvals-waiting" })
@@ -247,7 +248,8 @@ func TestAlerts(t *testing.T) {
 	admin.ok(t, "seal", "--yes")
 	c.stop(t, c.nodes[1])
 	shows(admin, "[{no-node-serves } {node-alone m1} {keys-ending } {node-gone }]")
-	if o := olga.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts --critical")...); o.has("node-alone, node m1") != nil || o.has("node-gone") == nil {
+	if o := olga.exits(t, 11, manualtest.Says(t, "monitoring.md#alerts", "alerts --critical")...); o.has("node-alone, node m1") != nil ||
+		o.has("node-gone") == nil {
 		t.Errorf("the critical ones are: %s", o)
 	}
 	r.gets(t, "the lonely node", func(e ocsfEvent) bool { return e.Finding.Title == "node-alone" })

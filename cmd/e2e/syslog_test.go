@@ -110,7 +110,8 @@ func TestSyslog(t *testing.T) {
 	warns := func(want bool) {
 		t.Helper()
 		eventually(t, time.Minute, "the warning", func() error {
-			if o := c.admin.run(t, manualtest.Says(t, "siem.md#syslog", "status")...); o.out == "" || strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
+			if o := c.admin.run(t, manualtest.Says(t, "siem.md#syslog", "status")...); o.out == "" ||
+				strings.Contains(o.out+o.errors, "syslog receiver siem") != want {
 				return errors.New(o.String())
 			}
 			return nil

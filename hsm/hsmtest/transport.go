@@ -15,7 +15,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// RunTransport runs what a backend owes that is an hsm.Importer and a keyuse.Exporter: key material on its way in and out, in each of its forms.
+// RunTransport runs what a backend owes that is an hsm.Importer and a keyuse.Exporter: key material on its way in and out, in each of its
+// forms.
 func RunTransport(t *testing.T, open func(t *testing.T) (hsm.Token, keyuse.Port)) {
 	for _, c := range []struct {
 		name string

@@ -55,8 +55,8 @@ func wrapRSA(h hash.Hash, public *rsa.PublicKey, plaintext []byte) ([]byte, erro
 	return append(outer, inner...), nil
 }
 
-// UnwrapRSA inverts WrapRSA. Every failure is ErrUnwrap, and the inner layer is tried whether or not the outer one opened, so that neither text
-// nor clock tells which layer failed (Manger 2001). The caller wipes what it gets.
+// UnwrapRSA inverts WrapRSA. Every failure is ErrUnwrap, and the inner layer is tried whether or not the outer one opened, so that neither
+// text nor clock tells which layer failed (Manger 2001). The caller wipes what it gets.
 func UnwrapRSA(private *rsa.PrivateKey, wrapped []byte) ([]byte, error) {
 	return unwrapRSA(sha256.New(), private, wrapped)
 }

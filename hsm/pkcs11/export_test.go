@@ -154,7 +154,8 @@ func (t *Token) MasterFlags() (map[string]map[string]bool, error) {
 		return nil, err
 	}
 	all := make(map[string]map[string]bool)
-	for label, object := range map[string]p11.ObjectHandle{labelWrap: s.wrap, labelExport: s.export, labelBind: s.bind, "outbound": s.outbound} {
+	for label, object := range map[string]p11.ObjectHandle{labelWrap: s.wrap, labelExport: s.export, labelBind: s.bind,
+		"outbound": s.outbound} {
 		all[label] = make(map[string]bool)
 		for name, which := range names {
 			on, err := t.module.flag(s.handle, object, which)

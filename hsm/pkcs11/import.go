@@ -207,7 +207,8 @@ func (k *importKey) blame(a *algorithm, err error) error {
 }
 
 // withImported unwraps both layers of wrapped, and lends the key to f. It destroys the key and the temporary AES key on every path.
-func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm, wrapped []byte, f func(p11.ObjectHandle) error) (err error) {
+func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm, wrapped []byte,
+	f func(p11.ObjectHandle) error) (err error) {
 	m, size := l.token.module, pair.public.Size()
 	opening, release := nested(p11.CKA_UNWRAP_TEMPLATE, rewrapTemplate())
 	defer release()

@@ -79,7 +79,8 @@ var nodeObjects = []string{
 }
 
 // masterObjects come to them for an open master that is not kept.
-var masterObjects = []string{"session conclave-bind", "session conclave-wrap", "session conclave-wrap-export", "session conclave-wrap-export"}
+var masterObjects = []string{"session conclave-bind", "session conclave-wrap", "session conclave-wrap-export",
+	"session conclave-wrap-export"}
 
 // keptObjects come to them for one kept master.
 var keptObjects = []string{

@@ -35,7 +35,8 @@ func TestCertbot(t *testing.T) {
 	}))
 	defer network.Close()
 	certbot := "certbot --config-dir $PWD/le --work-dir $PWD/le --logs-dir $PWD/le --http-01-address 127.0.0.1 --http-01-port " + challenges + " "
-	page := c.Page(t, "ca.md#acme", "acme.example.com", "localhost", "--listen :8443", "--listen 127.0.0.1:"+port, "8443", port, "conclave-acme --", "exec "+program+" --", "certbot ", certbot)
+	page := c.Page(t, "ca.md#acme", "acme.example.com", "localhost", "--listen :8443", "--listen 127.0.0.1:"+port, "8443", port,
+		"conclave-acme --", "exec "+program+" --", "certbot ", certbot)
 	page.Next("template set")
 	command := "unset CONCLAVE_CERT CONCLAVE_KEY; HTTP_PROXY=" + network.URL + " " + page.Take("")
 	start := func() *rig.Process {

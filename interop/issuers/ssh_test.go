@@ -57,7 +57,8 @@ func TestThePageOnSSHCertificates(t *testing.T) {
 	const asBob, mine = " --cert bob.crt --key bob.key", " --public-key .ssh/id_ed25519.pub"
 	ssh := fmt.Sprintf("ssh -F .ssh/config -p %d -o HostName=127.0.0.1 -o HostKeyAlias=web1.example.com -o BatchMode=yes -o StrictHostKeyChecking=yes -i .ssh/id_ed25519 ", port)
 	login := ssh + "bob@web1.example.com echo it works"
-	page := c.Page(t, "ssh.md#ssh-certificates", "https://vault.example.com", "https://"+c.Nodes[0].API, "/etc/ssh", etc, "~/", c.Dir+"/", "/home/bob", c.Dir, "   # as bob", asBob, "ssh bob@", ssh+"bob@", "--every 30s", "--every 1s")
+	page := c.Page(t, "ssh.md#ssh-certificates", "https://vault.example.com", "https://"+c.Nodes[0].API, "/etc/ssh", etc, "~/", c.Dir+"/",
+		"/home/bob", c.Dir, "   # as bob", asBob, "ssh bob@", ssh+"bob@", "--every 30s", "--every 1s")
 	c.Run(t, `conclave client-cert issue --role user --name bob; mkdir .ssh; ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; `+
 		`ssh-keygen -q -t ed25519 -N "" -f `+etc+"/ssh_host_ed25519_key")
 	until := func(what, script string) {

@@ -240,7 +240,8 @@ func (r *release) deb(t *testing.T) {
 	user := rig.NewShell(t) // whose home stands for the root of his machine
 	user.Run(t, `mkdir -p etc/apt/{sources.list.d,apt.conf.d,preferences.d} var/lib/{apt/lists/partial,dpkg} var/cache/apt/archives/partial; touch var/lib/dpkg/status
 		echo "Dir \"$HOME\"; APT::Sandbox::User \"$(id -un)\";" >apt.conf; export APT_CONFIG=$HOME/apt.conf`)
-	page := r.build.Page(t, "sign-software.md#sign-deb", "https://apt.example.com", server.URL, "/etc/", "$HOME/etc/", "/usr/share/", "$HOME/usr/share/", "debsig-verify app", "debsig-verify --root $HOME app")
+	page := r.build.Page(t, "sign-software.md#sign-deb", "https://apt.example.com", server.URL, "/etc/", "$HOME/etc/", "/usr/share/",
+		"$HOME/usr/share/", "debsig-verify app", "debsig-verify --root $HOME app")
 	r.approved(t, page.Take(""), page.Take(""))
 	user.Run(t, "cp "+r.build.Dir+"/example.asc .")
 	page.Next("WHEN")

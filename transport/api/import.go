@@ -53,7 +53,8 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 		}
 		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Form: form}
 		if k := r.GetKey(); r.GetNextVersion() {
-			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()), hsm.Algorithm(k.GetAlgorithm()), w))
+			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()),
+				hsm.Algorithm(k.GetAlgorithm()), w))
 		}
 		return s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), w))
 	})

@@ -232,7 +232,8 @@ func (c *cluster) genesis(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	for i, name := range custodians {
 		parts.Go(func() error {
-			_, err := c.run(ctx, c.nodes[i%len(c.nodes)], "ceremony", "generate", "--identity", c.identity(name), "--roster", strings.TrimSpace(roster))
+			_, err := c.run(ctx, c.nodes[i%len(c.nodes)], "ceremony", "generate", "--identity", c.identity(name), "--roster",
+				strings.TrimSpace(roster))
 			return err
 		})
 	}

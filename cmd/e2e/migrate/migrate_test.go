@@ -71,7 +71,8 @@ func fill(t *testing.T, formerProgram, program, token, from string) *migration {
 	s.ok(`sed -E "s#(data_dir: |file: )#\1` + from + `/#" old/` + from + `/node.yaml > old/n1.yaml`)
 	s.ok(`for who in alice bob carol; do cp old/custodians/$who.key $who.identity; done`)
 	return &migration{
-		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program), page: manualtest.Open(t, "upgrade.md#migrate"), token: token,
+		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program), page: manualtest.Open(t, "upgrade.md#migrate"),
+		token: token,
 	}
 }
 

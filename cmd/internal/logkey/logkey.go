@@ -95,8 +95,9 @@ func Of(t hsm.Token, original bool) (_ *Secret, err error) {
 	return From(slices.Concat(first, second))
 }
 
-// fromExchange is HKDF-SHA-256 of the agreement of the exchange key with its own public half. Only the private half can compute that, so unlike a key
-// that is sealed to the node, nobody can plant one that he knows. HPKE, the only other user of the exchange key, never shows a raw agreement.
+// fromExchange is HKDF-SHA-256 of the agreement of the exchange key with its own public key. Only the private key can compute that, so
+// unlike with a key that is sealed to the node, nobody can plant one that they know. HPKE, the only other user of the exchange key, never
+// shows a raw agreement.
 func fromExchange(exchange ecdh.KeyExchanger) ([]byte, error) {
 	z, err := exchange.ECDH(exchange.PublicKey())
 	if err != nil {

@@ -19,7 +19,8 @@ func (w *world) handshake(id fsm.NodeID, groups ...tls.CurveID) error {
 	raw, err := w.net.Host("client").Dial(w.ctx(), w.config(id).Cluster.Bind)
 	w.must(err)
 	defer func() { _ = raw.Close() }()
-	return tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"conclave-join/1"}, CurvePreferences: groups}).Handshake()
+	return tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"conclave-join/1"},
+		CurvePreferences: groups}).Handshake()
 }
 
 func TestLevel3RequiresAHybridKeyExchangeAlsoAfterARestart(t *testing.T) {

@@ -73,7 +73,8 @@ func TestProofOfAShare(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if again := got(shares[2].Prove([]byte("now"), commitments, threshold)); bytes.Equal(again[:ceremony.CommitmentSize], proof[:ceremony.CommitmentSize]) {
+		if again := got(shares[2].Prove([]byte("now"), commitments, threshold)); bytes.Equal(again[:ceremony.CommitmentSize],
+			proof[:ceremony.CommitmentSize]) {
 			t.Error("two proofs have the same random")
 		}
 	}

@@ -190,7 +190,8 @@ func TestStoredPostQuantumFormsOpen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for from, who := range map[string]*ceremony.Identity{"file": got(ceremony.DecodeIdentity([]byte(s.Identity))), "paper": got(paper.Identity())} {
+	for from, who := range map[string]*ceremony.Identity{"file": got(ceremony.DecodeIdentity([]byte(s.Identity))),
+		"paper": got(paper.Identity())} {
 		if err := got(who.Share(roster)).Verify(s.Commitments, 2); err != nil || !who.PostQuantum(roster) {
 			t.Errorf("the share from the %s is classical, or wrong: %v", from, err)
 		}

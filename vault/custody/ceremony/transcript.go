@@ -70,8 +70,8 @@ func EntropyTranscript(c fsm.Ceremony) [32]byte {
 	return drawn("conclave/v1/ceremony/transcript-entropy", c).sum()
 }
 
-// Transcript is the hash over the whole genesis, with the commitments of the deal and the public half of the backup key. Each custodian recomputes it
-// and signs it in the acknowledgement, so that custodians who were shown different deals find out.
+// Transcript is the hash over the whole genesis, with the commitments of the deal and the public half of the backup key. Each custodian
+// recomputes it and signs it in the acknowledgement, so that custodians who were shown different deals find out.
 func Transcript(c fsm.Ceremony, commitments [][]byte, backup []byte) [32]byte {
 	return drawn("conclave/v1/ceremony/transcript", c).list(commitments).bytes(backup).sum()
 }

@@ -298,7 +298,8 @@ func (r record) pci(m Minutes) []Answer {
 			fmt.Sprintf("%d of %d shares are needed; each is encrypted to its custodian alone", r.after.Threshold, len(r.after.Custodians)),
 		},
 		control, independence,
-		{"The key is not simply cut into parts", "met", "Shamir's scheme on P-384, with commitments that verify each share: fewer shares than the threshold give no bit of the key"},
+		{"The key is not simply cut into parts", "met",
+			"Shamir's scheme on P-384, with commitments that verify each share: fewer shares than the threshold give no bit of the key"},
 		{
 			"Shares are made inside a secure cryptographic device, or by ISO/IEC 19592 or an equivalent standard", "met",
 			"by the second way: Shamir's scheme is that of ISO/IEC 19592-2. They are not made inside a device: the secret is in the memory of a node's host when it is dealt, and at each unseal",

@@ -410,7 +410,8 @@ func (k *dealer) sealShares(c fsm.Ceremony, d *dealing, shares []ceremony.Share,
 }
 
 func sealShare(c fsm.Ceremony, who fsm.CustodianName, recipient string, share ceremony.Share) (fsm.SealedShare, error) {
-	sealed, err := ceremony.SealShareToCustodian(recipient, share, ceremony.Info{ClusterID: c.Roster.ClusterID, Ceremony: c.ID, Custodian: who})
+	sealed, err := ceremony.SealShareToCustodian(recipient, share,
+		ceremony.Info{ClusterID: c.Roster.ClusterID, Ceremony: c.ID, Custodian: who})
 	return fsm.SealedShare{Custodian: who, Ciphertext: sealed}, err
 }
 

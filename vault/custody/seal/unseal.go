@@ -333,7 +333,8 @@ func (k *Keeper) Rosters(ctx context.Context, c policy.Principal) (Rosters, erro
 		return Rosters{}, err
 	}
 	m, mastered := s.Master()
-	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: s.Eligible(), Nodes: s.Nodes(), Master: m, Mastered: mastered, Drills: s.Ceremonies().Drills(), Rotation: ProgressOf(s), Index: s.Applied()}, nil
+	return Rosters{ClusterID: s.Cluster().ID, Chain: s.Rosters(), Members: s.Eligible(), Nodes: s.Nodes(), Master: m, Mastered: mastered,
+		Drills: s.Ceremonies().Drills(), Rotation: ProgressOf(s), Index: s.Applied()}, nil
 }
 
 // StartRoster proposes the next roster version, signed by one custodian.

@@ -55,9 +55,10 @@ func approvalsOf(class cli.Object) any {
 }
 
 func classGet(e *cli.Env) *cobra.Command {
-	return cli.NameArg(e, cli.ClassNames, "show", "Show the controls of a class", func(cmd *cobra.Command, c *client.Client, name string) error {
-		return e.Show(c.GetClass(cmd.Context(), &vaultpb.GetClassRequest{Name: name}))
-	})
+	return cli.NameArg(e, cli.ClassNames, "show", "Show the controls of a class",
+		func(cmd *cobra.Command, c *client.Client, name string) error {
+			return e.Show(c.GetClass(cmd.Context(), &vaultpb.GetClassRequest{Name: name}))
+		})
 }
 
 func classList(e *cli.Env) *cobra.Command {
