@@ -27,6 +27,7 @@ type job struct {
 	state      *fsm.State
 	use        guard.Request
 	assessment fsm.Assessment
+	untimely   string // why the chain would not accept the transaction now; empty: it would
 }
 
 // prepare authorises an action on the request's wallet, and decodes and assesses the request. If it fails after the wallet was found,
@@ -59,31 +60,33 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	}
 	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
 	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
-	return j, cmp.Or(control.Refusal(s.Admits(j.Command.Command(j.use.Op))), j.checkExpiration(max(s.Time(), fsm.TimeOf(now))))
+	j.untimely = j.judgeExpiration(max(s.Time(), fsm.TimeOf(now)))
+	return j, control.Refusal(s.Admits(j.Command.Command(j.use.Op)))
 }
 
-// checkExpiration refuses a transaction that the chain would not accept now. An expired one would use up limits and an approval for
-// nothing, and a far expiration makes it valid later. A repeat passes, so that a caller who got no answer learns what was signed.
-func (j job) checkExpiration(now fsm.Time) error {
+func (j job) judgeExpiration(now fsm.Time) string {
 	switch {
-	case j.Expiration.IsZero() || j.assessment.Result.Code != fsm.CodeOK || j.assessment.Repeats():
-		return nil
+	case j.Expiration.IsZero():
 	case j.Expiration.After(now.Add(j.Lifetime + clockSkew)):
-		return invalid("the transaction's expiration is more than %.0f hours ahead, so the chain would accept it only later: "+
-			"build it with an earlier one", j.Lifetime.Hours())
+		return fmt.Sprintf("the transaction's expiration is more than %.0f hours ahead, so the chain would accept it only later",
+			j.Lifetime.Hours())
 	case now.After(j.Expiration.Add(clockSkew)):
-		return invalid("the transaction expired at %s, and the cluster's time is %s: if it was never signed, build it again",
+		return fmt.Sprintf("the transaction expired at %s, and the cluster's time is %s",
 			j.Expiration.Time().UTC().Format(time.RFC3339), now.Time().UTC().Format(time.RFC3339))
 	}
-	return nil
+	return ""
 }
 
-// warnings names the payments to the contract of a listed token. The rules may allow them, but nobody can usually take them back.
+// warnings names what the rules allow, but the caller hardly wants: a transaction that the chain would not accept now, and payments to
+// the contract of a listed token, which nobody can usually take back.
 func (j job) warnings() (all []string) {
+	if j.untimely != "" {
+		all = append(all, j.untimely)
+	}
 	t := &j.Command.Transfer
 	rules := j.state.Wallets().Of(j.use.Name).Rules.Chain(t.ChainID)
 	if rules == nil || t.Kind != fsm.KindTransfer && t.Kind != fsm.KindBatch {
-		return nil
+		return all
 	}
 	for _, token := range rules.Tokens {
 		if slices.ContainsFunc(t.Payments, func(p fsm.Payment) bool { return p.To == token.Contract && p.Allowance == fsm.NoAllowance }) {
@@ -139,8 +142,11 @@ func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job,
 	if err := control.Refusal(j.assessment.Result); err != nil || j.assessment.Approval == "" {
 		return j, err
 	}
-	if result, logged := s.Preview(j.entry(c)); !logged { // its request is open already, and still waits
+	switch result, logged := s.Preview(j.entry(c)); {
+	case !logged: // its request is open already, and still waits
 		return j, control.Refusal(result)
+	case result.Code == fsm.CodeOK && j.untimely != "": // a caller who repeats the command that opened the request
+		return j, invalid("%s: build it again, and the approval will cover the new transaction", j.untimely)
 	}
 	return j, nil
 }
