@@ -144,7 +144,8 @@ func (m *migration) migrate() {
 	m.next.await("conclave health --config n1.yaml --service serving")
 }
 
-const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key show $key -o json; done | jq -s .`
+// getKeys runs with both releases, so it has the spelling of release 0.1.
+const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key get $key -o json; done | jq -s .`
 
 // keptOfKeys selects from `key show` what a migration keeps. A destroyed key keeps less, and the built-in classes are code.
 const (
@@ -275,6 +276,6 @@ func (m *migration) rotate() {
 func (m *migration) goBack() {
 	m.stop()
 	m.startFormer()
-	m.former.await("conclave unseal --identity alice.identity.f15aee9 --identity bob.identity.f15aee9" + alicesPassphrase)
+	m.former.await("conclave ceremony unseal --identity alice.identity.f15aee9 --identity bob.identity.f15aee9" + alicesPassphrase)
 	m.former.await("echo hello | conclave encrypt early/orders")
 }
