@@ -158,7 +158,8 @@ const (
 				master_generation, made_in_software, activate_at, deactivate_at, processing_ended_at, origin, exportable, exported_at,
 				destroyed_at: .destruction.done_at}]} end)`
 	keptOfClasses = `[.items[] | select(.built_in | not) | {name, description, hardware_only, algorithms, export, originator_period,
-		recipient_period, rotate_every, rotate_uses, budget, min_destroy_wait, approvals, mfa, lease, lease_duration, usage_log, exact,
+		recipient_period, rotate_every, rotate_uses, budget, min_destroy_wait, mfa, lease, lease_duration, usage_log, exact,
+		approvals: [.approvals[]? | del(.passkeys)],
 		decrypt_while_suspended, created_at, revision}]`
 	keptOfCertificates = `[.items[] | {serial, role, name, not_before, not_after, revoked, reason}] | sort_by(.serial)`
 )
