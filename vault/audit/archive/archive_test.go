@@ -274,6 +274,7 @@ func TestALostLogKeyIsFoundAndWrittenAgain(t *testing.T) {
 func TestAKeyWithoutTheSecondSecretFindsNoForgery(t *testing.T) {
 	n := newNode(t)
 	n.work()
+	must(t, n.cfg.Usage.Rotate(t.Context())) // records are encrypted when they are written
 	n.cfg.Key.Extend([datakey.Size]byte{2}, true)
 	n.work()
 	n.round("")

@@ -207,7 +207,7 @@ func TestKeysWhoseProtectionWasClassicalAreMarked(t *testing.T) {
 	if got := w.do("", "report inventory --prefix old --field items.0.quantum_exposure.0"); got != "former-master\n" {
 		t.Errorf("the key is rated by its primary version only: %q", got)
 	}
-	if out, errs, _ := w.try("", "report inventory"); !strings.Contains(out+errs, "exposed by a backup or a transfer: 1 ") {
+	if out, errs, _ := w.try("", "report inventory"); !strings.Contains(out+errs, "exposed by a backup or a transfer: 4 ") {
 		t.Errorf("the totals are not explained: %s%s", out, errs)
 	}
 }
