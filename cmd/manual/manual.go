@@ -83,6 +83,7 @@ type writer struct {
 	code    bool
 	shell   bool   // the block is of commands
 	margin  string // of a block
+	section string // the last "##" heading
 }
 
 var (
@@ -111,6 +112,9 @@ func (w *writer) line(line string) {
 		w.out.WriteString("\n")
 	case heading.MatchString(line):
 		parts := heading.FindStringSubmatch(line)
+		if parts[1] == "##" {
+			w.section = parts[2]
+		}
 		under := "="
 		if parts[1] != "#" {
 			under = "-"
@@ -204,7 +208,7 @@ func (w *writer) flush() {
 		source, outside := strings.CutPrefix(file, "../../")
 		switch {
 		case file == "":
-			return parts[1]
+			return parts[1] + w.within(parts[1], anchor)
 		case outside:
 			return parts[1] + " (" + source + " in the source)"
 		case strings.HasSuffix(file, ".md") && !strings.Contains(file, ":"):
@@ -226,4 +230,17 @@ func (w *writer) flush() {
 	}
 	w.out.WriteString(line + "\n")
 	w.words, w.first, w.rest = nil, "", ""
+}
+
+// within returns what follows the text of a link within the page: the topic of another part, or a heading that the text does not name.
+func (w *writer) within(text, anchor string) string {
+	for _, part := range w.page.Parts {
+		if part.Title != w.section && part.hasHeading(anchor) {
+			return " (conclave help " + part.Topic + ")"
+		}
+	}
+	if title := w.page.headingAt(anchor); title != "" && !strings.EqualFold(title, text) {
+		return ` (see "` + title + `")`
+	}
+	return ""
 }

@@ -102,13 +102,28 @@ func TestAPartIsATopicOfItsOwn(t *testing.T) {
 	if len(p.Parts) != 1 || p.Parts[0].Topic != "space" || p.Parts[0].Markdown() != part || p.Markdown() != "# Fix\n\n## Stop\n" {
 		t.Fatalf("%+v", p)
 	}
-	want := "Free space\n----------\n\nFirst (conclave help fix), then.\n\nCheck\n-----\n\nx\n\nThis is a section of: conclave help fix\n"
+	want := "Free space\n----------\n\nFirst (conclave help fix), then (see \"Check\").\n\nCheck\n-----\n\nx\n\n" +
+		"This is a section of: conclave help fix\n"
 	if got := p.Parts[0].Text(80); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	for _, part := range Topics() {
 		if got := topicAt(part.Path, Anchor(part.Title)); got != part.Topic {
 			t.Errorf("a link to the heading of %s leads to %s", part.Topic, got)
+		}
+	}
+}
+
+func TestALinkWithinAPageKeepsItsTarget(t *testing.T) {
+	p := Page{Topic: "fix", text: "# Fix\n\n[Make room](#free-space), [look](#check), [halt](#stop) or [stop](#stop).\n\n" +
+		"## Free space\n<!-- topic: space -->\n\nFirst [check](#check).\n\n### Check\n\n## Stop\n"}
+	p.findParts()
+	for _, want := range []string{
+		`Make room (conclave help space), look (conclave help space), halt (see "Stop") or stop.`,
+		"First check.",
+	} {
+		if got := p.Text(200); !strings.Contains(got, want) {
+			t.Errorf("got\n%s\nwant a line\n%s", got, want)
 		}
 	}
 }

@@ -50,13 +50,16 @@ func Anchor(heading string) string {
 }
 
 // hasHeading reports whether a link with this anchor leads into the page's text.
-func (p Page) hasHeading(anchor string) bool {
+func (p Page) hasHeading(anchor string) bool { return p.headingAt(anchor) != "" }
+
+// headingAt returns the heading that has this anchor, or "".
+func (p Page) headingAt(anchor string) string {
 	for line := range strings.Lines(p.text) {
 		if found := heading.FindStringSubmatch(line); found != nil && Anchor(found[2]) == anchor {
-			return true
+			return found[2]
 		}
 	}
-	return false
+	return ""
 }
 
 // topicAt returns the smallest topic that holds the target of a link to a page.
