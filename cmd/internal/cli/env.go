@@ -65,7 +65,8 @@ type globals struct {
 }
 
 func (e *Env) globalFlags(f *pflag.FlagSet) {
-	f.StringVar(&e.Flags.context, "context", "", "`name` of the saved context to use instead of the current one")
+	f.StringVar(&e.Flags.context, "context", "",
+		"`name` of the saved context (a cluster and your credentials) to use instead of the current one")
 	f.Lookup("context").Value = &single{Value: f.Lookup("context").Value}
 	f.StringVar(&e.Flags.addr, "addr", "", "addresses of nodes, comma separated (CONCLAVE_ADDR)")
 	f.StringVar(&e.Flags.CaCert, "cacert", "", "`file` with the cluster's CA certificate (CONCLAVE_CACERT)")

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/manual"
@@ -88,7 +89,7 @@ func howTo(c *cobra.Command, wide int) string {
 	}
 	listCommands(&b, c, wide)
 	if flags := c.LocalFlags(); flags.HasAvailableFlags() {
-		fmt.Fprintf(&b, "\nFlags:\n%s", flags.FlagUsagesWrapped(wide))
+		fmt.Fprintf(&b, "\nFlags:\n%s", flagUsages(flags, wide))
 	}
 	if !c.HasParent() {
 		return b.String()
@@ -99,6 +100,21 @@ func howTo(c *cobra.Command, wide int) string {
 	}
 	b.WriteString("Flags of every command, such as -o json and --timeout: conclave help options\n")
 	return b.String()
+}
+
+// flagUsages lists flags without "(default 0s)". A zero duration means that the flag is not set, and the flag's text says what applies
+// then. It changes copies of the flags, because the interface lists record DefValue.
+func flagUsages(flags *pflag.FlagSet, wide int) string {
+	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
+	shown.SortFlags = flags.SortFlags
+	flags.VisitAll(func(f *pflag.Flag) {
+		flag := *f
+		if flag.DefValue == "0s" {
+			flag.DefValue = "0"
+		}
+		shown.AddFlag(&flag)
+	})
+	return shown.FlagUsagesWrapped(wide)
 }
 
 // listCommands writes the commands below c, by group.

@@ -62,7 +62,7 @@ func overview(wide int) string {
 		{"grant", "Allow someone to use keys"},
 		{"request", "Approve or reject commands that wait for approval"},
 		{"status, alerts", "Show the nodes, and what needs attention"},
-		{"log", "Read and verify the log of changes"},
+		{"log, usage", "Read and verify the logs of changes and of key uses"},
 		{"backup", "Back up the cluster"},
 		{"unseal", "Unseal the cluster with your share, as a custodian"},
 	})
@@ -89,7 +89,7 @@ func topics(root *cobra.Command, wide int) []topic {
 		{[]string{"commands"}, "All commands", func() string { return commandList(root, wide) }},
 		{[]string{"topics"}, "The pages of the manual", func() string { return topicList(wide) }},
 		{[]string{"options"}, "Global flags, environment variables and completion", func() string {
-			return wrapped(options, wide) + "\nFlags of every command:\n" + root.PersistentFlags().FlagUsagesWrapped(wide)
+			return wrapped(options, wide) + "\nFlags of every command:\n" + flagUsages(root.PersistentFlags(), wide)
 		}},
 	}
 	for _, page := range manual.Topics() {

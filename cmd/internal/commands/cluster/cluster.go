@@ -90,7 +90,11 @@ func sealCommand(e *cli.Env) *cobra.Command {
 }
 
 func nodeCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "node", Short: "List, admit, drain and remove nodes"}
+	c := &cobra.Command{
+		Use: "node", Short: "List, drain and remove nodes, and create join tokens",
+		Long: `List, drain and remove nodes, and create join tokens. After a new node has joined, the custodians admit it with
+conclave ceremony roster --admit.`,
+	}
 	c.AddCommand(nodeToken(e), nodeList(e), nodeCanRestart(e))
 	for _, o := range nodeOrders {
 		c.AddCommand(nodeChange(e, o))

@@ -26,7 +26,7 @@ func CustodianCommand(env Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "custodian",
 		Short: "Become a custodian and manage your identity file",
-		Long: "A custodian holds one share of the master secret. Your identity file decrypts your share and signs on your behalf, so keep " +
+		Long: "A custodian holds one share of the master key. Your identity file decrypts your share and signs on your behalf, so keep " +
 			"the file and its passphrase where only you can access them. Send your public card to the person who opens the ceremony. See: " +
 			"conclave help new-custodian",
 	}

@@ -33,8 +33,8 @@ var changes = []change{
 	{"compromise", "The same as revoke --reason key-compromise", vaultpb.KeyAction_KEY_ACTION_COMPROMISE, true, true},
 	{"revoke", "Revoke a key permanently; it still decrypts unless the --reason is a compromise",
 		vaultpb.KeyAction_KEY_ACTION_REVOKE, true, true},
-	{"destroy", "Schedule a key's destruction, including its public key (save it with key public)", vaultpb.KeyAction_KEY_ACTION_DESTROY,
-		false, true},
+	{"destroy", "Schedule a key's destruction (deactivate it first), including its public key (save it with key public)",
+		vaultpb.KeyAction_KEY_ACTION_DESTROY, false, true},
 	{"cancel-destroy", "Cancel a scheduled destruction; the key returns to its previous state, but a deactivated KMIP object becomes usable",
 		vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY, false, false},
 }
