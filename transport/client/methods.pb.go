@@ -226,7 +226,7 @@ func (c *Client) FetchObject(ctx context.Context, in *vaultpb.ObjectRequest, opt
 	return invoke[vaultpb.FetchObjectReply](ctx, c, vaultpb.Objects_FetchObject_FullMethodName, in, opts)
 }
 
-// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+// EncryptObject encrypts data under an active AES object, which stays in the cluster.
 func (c *Client) EncryptObject(ctx context.Context, in *vaultpb.ObjectCipherRequest, opts ...grpc.CallOption) (*vaultpb.ObjectCipherReply, error) {
 	return invoke[vaultpb.ObjectCipherReply](ctx, c, vaultpb.Objects_EncryptObject_FullMethodName, in, opts)
 }
@@ -691,7 +691,7 @@ func (c *Client) ReleaseWallet(ctx context.Context, in *vaultpb.ReleaseWalletReq
 }
 
 // SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
-// returns, no node signs under an earlier rescue. It needs feature level 3.
+// returns, no node signs under an earlier rescue.
 func (c *Client) SetWalletRescue(ctx context.Context, in *vaultpb.SetWalletRescueRequest, opts ...grpc.CallOption) (*vaultpb.WalletReply, error) {
 	return invoke[vaultpb.WalletReply](ctx, c, vaultpb.Wallets_SetWalletRescue_FullMethodName, in, opts)
 }

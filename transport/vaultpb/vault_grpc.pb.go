@@ -1902,7 +1902,7 @@ type ObjectsClient interface {
 	GetObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*ObjectReply, error)
 	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
 	FetchObject(ctx context.Context, in *ObjectRequest, opts ...grpc.CallOption) (*FetchObjectReply, error)
-	// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+	// EncryptObject encrypts data under an active AES object, which stays in the cluster.
 	EncryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error)
 	// DecryptObject undoes EncryptObject. Every ciphertext that it rejects gets the same NOT_VERIFIED.
 	DecryptObject(ctx context.Context, in *ObjectCipherRequest, opts ...grpc.CallOption) (*ObjectCipherReply, error)
@@ -2075,7 +2075,7 @@ type ObjectsServer interface {
 	GetObject(context.Context, *ObjectRequest) (*ObjectReply, error)
 	// FetchObject returns the secret of an object. Each call is recorded in the usage log. No other kind of key can be fetched.
 	FetchObject(context.Context, *ObjectRequest) (*FetchObjectReply, error)
-	// EncryptObject encrypts data under an active AES object, which stays in the cluster. It needs feature level 3.
+	// EncryptObject encrypts data under an active AES object, which stays in the cluster.
 	EncryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error)
 	// DecryptObject undoes EncryptObject. Every ciphertext that it rejects gets the same NOT_VERIFIED.
 	DecryptObject(context.Context, *ObjectCipherRequest) (*ObjectCipherReply, error)
@@ -5736,7 +5736,7 @@ type WalletsClient interface {
 	// ReleaseWallet lets a wallet sign again after a restore, a recovery or a stop. It needs the wallet's approvers.
 	ReleaseWallet(ctx context.Context, in *ReleaseWalletRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
-	// returns, no node signs under an earlier rescue. It needs feature level 3.
+	// returns, no node signs under an earlier rescue.
 	SetWalletRescue(ctx context.Context, in *SetWalletRescueRequest, opts ...grpc.CallOption) (*WalletReply, error)
 	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
 	// permission cluster.backup.
@@ -5914,7 +5914,7 @@ type WalletsServer interface {
 	// ReleaseWallet lets a wallet sign again after a restore, a recovery or a stop. It needs the wallet's approvers.
 	ReleaseWallet(context.Context, *ReleaseWalletRequest) (*WalletReply, error)
 	// SetWalletRescue opens the rescue of a compromised or deactivated wallet, which needs its approvers, or closes it. When the call
-	// returns, no node signs under an earlier rescue. It needs feature level 3.
+	// returns, no node signs under an earlier rescue.
 	SetWalletRescue(context.Context, *SetWalletRescueRequest) (*WalletReply, error)
 	// ConfirmWalletBackup records that the caller has stored a backup from SaveBackup, so that the wallets in it stop warning. It needs the
 	// permission cluster.backup.
