@@ -242,7 +242,7 @@ func (x *execution) lockdownsLeft(was, is *Key) string {
 	var left []string
 	for _, l := range x.state.cluster.Lockdowns {
 		if x.state.FeatureLevel() >= namedLockdownLevel && x.state.cluster.locks(l.Selector, was) && !x.state.cluster.locks(l.Selector, is) {
-			left = append(left, clip(l.Selector.String()))
+			left = append(left, clip(l.String()))
 		}
 	}
 	if len(left) > shown {

@@ -58,9 +58,7 @@ func TestDamageIsHealedFromPeers(t *testing.T) {
 		for _, name := range []fsm.KeyName{"a", "b", "c"} {
 			w.create(first, name, hsm.Ed25519)
 		}
-		if !w.reads("n2", "b") {
-			t.Fatal("the log is not whole before anything was done")
-		}
+		w.within(time.Minute, "n2 has the whole log", func() bool { return w.reads("n2", "c") })
 		for what, harm := range map[string]func(path string) error{
 			"cut":     func(path string) error { return os.Truncate(path, 500) },
 			"emptied": func(path string) error { return os.Truncate(path, 0) },
