@@ -7,3 +7,6 @@ func (c *Client) Measure(ctx context.Context) { c.measure(ctx) }
 
 // SameSlot reports whether changes of one key make the other's operations wait.
 func SameSlot(a, b string) bool { return slotOf(a) == slotOf(b) }
+
+// SlowCall is how long a call waits before it logs that it has no answer.
+const SlowCall = slowCall

@@ -68,8 +68,7 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try att
 	var heard atomic.Value // what the nodes said in the latest round; before it, who is asked
 	if c.cfg.Logger.Enabled(ctx, slog.LevelInfo) {
 		heard.Store(strings.Join(c.cfg.Addresses, ", "))
-		slow := time.AfterFunc(slowCall, func() { c.cfg.Logger.InfoContext(ctx, "no answer yet", "why", heard.Load()) })
-		defer slow.Stop()
+		defer whenSlow(ctx, func() { c.cfg.Logger.InfoContext(ctx, "no answer yet", "why", heard.Load()) })()
 	}
 	tooLong := c.tooLong(ctx)
 	observed := func(ctx context.Context, e *endpoint) error {
@@ -96,6 +95,24 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try att
 				return cancelled{seen.err()}
 			}
 			return seen.err()
+		}
+	}
+}
+
+// whenSlow calls notice after slowCall, unless ctx ends by then. When stop returns, notice has finished or will not be called, so its
+// output cannot land in what the caller prints next.
+func whenSlow(ctx context.Context, notice func()) (stop func()) {
+	if deadline, bounded := ctx.Deadline(); bounded && time.Until(deadline) <= slowCall {
+		return func() {}
+	}
+	done := make(chan struct{})
+	timer := time.AfterFunc(slowCall, func() {
+		defer close(done)
+		notice()
+	})
+	return func() {
+		if !timer.Stop() {
+			<-done
 		}
 	}
 }

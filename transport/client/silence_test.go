@@ -2,8 +2,12 @@ package client_test
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,4 +88,54 @@ func TestASilentNodeIsTriedLast(t *testing.T) {
 	want("after it has answered", process(), "n1")
 	n3.become(refuses)
 	want("when no other node serves", fresh, "n1")
+}
+
+// slowLog counts records, and takes a while for each, as a busy terminal does.
+type slowLog struct {
+	slog.Handler
+	begun   func()
+	written atomic.Int32
+}
+
+func (l *slowLog) Enabled(_ context.Context, level slog.Level) bool { return level == slog.LevelInfo }
+
+func (l *slowLog) Handle(context.Context, slog.Record) error {
+	l.begun()
+	time.Sleep(200 * time.Millisecond)
+	l.written.Add(1)
+	return nil
+}
+
+// A line that came later would stand in the middle of what the caller prints next.
+func TestTheNoticeOfASlowCallIsWrittenBeforeTheCallReturns(t *testing.T) {
+	t.Parallel() // it waits
+	home := found(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	log := &slowLog{begun: cancel}
+	c := connect(home, func(cfg *client.Config) { cfg.Logger = slog.New(log) }, serve(t, home, saysNothing).Addr)
+	if _, err := c.Sign(ctx, &vaultpb.SignRequest{Name: "k"}); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the call: %v", err)
+	}
+	if n := log.written.Load(); n != 1 {
+		t.Errorf("%d notices were written when the call returned, want 1", n)
+	}
+}
+
+func TestACallThatEndsAsItBecomesSlowGivesNoNotice(t *testing.T) {
+	t.Parallel() // it waits
+	home := found(t)
+	log := &slowLog{begun: func() { t.Error("a call that has ended is reported as waiting") }}
+	c := connect(home, func(cfg *client.Config) { cfg.Logger = slog.New(log) }, serve(t, home, saysNothing).Addr)
+	var calls sync.WaitGroup
+	for range 50 { // the deadline and the notice are due at the same time
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), client.SlowCall)
+			defer cancel()
+			if _, err := c.ListKeys(ctx, &vaultpb.ListKeysRequest{}); kind.Of(err) != kind.Deadline {
+				t.Errorf("the call: %v", err)
+			}
+		})
+	}
+	calls.Wait()
 }
