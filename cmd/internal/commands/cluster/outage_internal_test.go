@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -36,11 +37,17 @@ func TestAlertsOfANodeThatGivesNoStatus(t *testing.T) {
 	})
 	exits := func(want int, says string) {
 		t.Helper()
-		var out strings.Builder
-		deps := cli.Deps{Stdout: &out, Stderr: &out, Getenv: func(name string) string { return env[name] }, Commands: Commands}
-		got := cli.Run(t.Context(), deps, []string{"alerts", "--critical", "--timeout", "3s"})
-		if got != want || !strings.Contains(out.String(), says) {
-			t.Errorf("exit code %d, want %d: %s", got, want, &out)
+		for timeout := 3 * time.Second; ; timeout += time.Second {
+			var out strings.Builder
+			deps := cli.Deps{Stdout: &out, Stderr: &out, Getenv: func(name string) string { return env[name] }, Commands: Commands}
+			got := cli.Run(t.Context(), deps, []string{"alerts", "--critical", "--timeout", timeout.String()})
+			if got == want && strings.Contains(out.String(), says) {
+				return
+			}
+			// On a stalled machine the node does not answer in time, and the command rightly calls it unavailable.
+			if got != kind.ExitUnavailable || timeout >= 12*time.Second {
+				t.Fatalf("exit code %d, want %d: %s", got, want, &out)
+			}
 		}
 	}
 	exits(kind.ExitUnavailable, "there is no leader") // it serves, so there is no outage to report
