@@ -136,7 +136,7 @@ const (
 func TestPasskeys(t *testing.T) {
 	o := newOffice(t)
 	c := o.c
-	manual := c.Page(t, "approvals.md#passkeys", "https://vault.example.com", o.origin, "alice.custodian", secret(c, "alice.custodian"))
+	manual := c.Page(t, "approvals.md#passkeys", "https://vault.example.com", o.origin, "alice.identity", secret(c, "alice.custodian"))
 	manual.Next("passkey address")
 	approve := manual.Take("")
 	phone, laptop := o.enrol("phone", approve), o.enrol("laptop", approve)

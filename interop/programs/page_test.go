@@ -41,6 +41,8 @@ func TestThePageOnPrograms(t *testing.T) {
 	page.Next("conclave agent")
 	rig.Eventually(t, "the agent", func() error { _, err := c.Try(`grep -q "ready at" agent.log`); return err })
 	says(page.Next(":decrypt"), "hello")
+	says(page.Next(":rewrap"), `{"from_version":1,"version":2}`)
+	says(page.Next(":datakey"), "32")
 	says(c.Run(t, "java Encrypt.java"), "hello")
 	says(c.Run(t, "VAULT_ADDR=http://"+port+" VAULT_TOKEN=$(cat agent.token) /usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Refuses(t, "VAULT_ADDR=http://"+port+" /usr/bin/python3 with_hvac.py"), "lacks the agent's token")

@@ -19,7 +19,7 @@ import (
 )
 
 func sign(ctx context.Context, message []byte) ([]byte, error) {
-	c, err := client.FromEnv() // one for the whole program
+	c, err := client.FromEnv() // a long-running program keeps one client
 	if err != nil {
 		return nil, err
 	}
