@@ -207,3 +207,22 @@ func TestAStampSaysNothingAboutThePIN(t *testing.T) {
 		t.Errorf("the stamp was %+v, and is %+v with another content", before, after)
 	}
 }
+
+func TestAForeignDataDirectoryIsLeftAlone(t *testing.T) {
+	m := newMachine(t)
+	m.must(os.Mkdir(m.cfg.DataDir, 0o700))
+	for range 2 {
+		guard := m.guard(false)
+		guard.opener.foreign = true
+		err := guard.Try("token", func() (pkcs11.Verdict, error) {
+			m.logins.Add(1)
+			return pkcs11.Refused, hsm.ErrPIN
+		})
+		if err == nil {
+			t.Error("a wrong PIN was accepted")
+		}
+	}
+	if n, written := m.logins.Load(), m.records(); n != 1 || len(written) > 0 {
+		t.Errorf("the wrong PIN was tried %d times, and the data directory has %q", n, written)
+	}
+}

@@ -46,16 +46,7 @@ func openRecord(o opener, name string) (*record, error) {
 	r := &record{opener: o, own: filepath.Join(o.cfg.DataDir, datadir.PINAttemptsFile(name))}
 	unique := sha256.Sum256([]byte(r.own))
 	r.spare = filepath.Join(os.TempDir(), fmt.Sprintf("conclave-pin-attempts-%d-%x", os.Geteuid(), unique[:8]))
-	err := r.lock(r.own)
-	if err != nil && !o.server && r.lock(r.spare) == nil {
-		err = nil
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(o.cfg.DataDir, 0o700); err == nil {
-			err = r.lock(r.own)
-		}
-	}
-	if err != nil {
+	if err := r.lockEither(); err != nil {
 		return nil, err
 	}
 	for _, path := range []string{r.own, r.spare} {
@@ -64,6 +55,23 @@ func openRecord(o opener, name string) (*record, error) {
 		}
 	}
 	return r, nil
+}
+
+// lockEither locks the file in the data directory, or else the one in the temporary directory.
+func (r *record) lockEither() error {
+	if r.opener.foreign {
+		return r.lock(r.spare)
+	}
+	err := r.lock(r.own)
+	if err != nil && !r.opener.server && r.lock(r.spare) == nil {
+		return nil
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = os.MkdirAll(r.opener.cfg.DataDir, 0o700); err == nil {
+			err = r.lock(r.own)
+		}
+	}
+	return err
 }
 
 // lock opens the file at path, waits for its lock, and makes sure that it can hold an entry.

@@ -36,6 +36,7 @@ type opener struct {
 	id      string // tells this opening from others in the record of attempts
 	server  bool   // nobody attends it, and a supervisor repeats it after a failure
 	careful bool   // see pkcs11.Options
+	foreign bool   // the data directory belongs to another program, so attempts are recorded outside it
 }
 
 func newOpener(cfg config.Config, log *slog.Logger) opener {
@@ -52,6 +53,13 @@ func looking(cfg config.Config) opener {
 // Open opens the node's token. An error that is fs.ErrNotExist says that there is none, or no keys of a node on it.
 func Open(cfg config.Config, log *slog.Logger) (Token, error) {
 	o := newOpener(cfg, log)
+	return o.withPIN(o.open)
+}
+
+// OpenForeign is Open for the node of another release. Logging in to its device writes nothing to its data directory.
+func OpenForeign(cfg config.Config) (Token, error) {
+	o := newOpener(cfg, slog.New(slog.DiscardHandler))
+	o.foreign = true
 	return o.withPIN(o.open)
 }
 

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -67,7 +66,7 @@ func withToken(cfg config.Config, use func(hsm.Token) error) (err error) {
 			return err
 		}
 	}
-	t, err := token.Open(cfg, slog.New(slog.DiscardHandler))
+	t, err := token.OpenForeign(cfg)
 	if err != nil {
 		return err
 	}
