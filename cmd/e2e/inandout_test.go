@@ -25,8 +25,8 @@ func inAndOut(t *testing.T, c *devCluster) {
 	bank := fmt.Sprintf("%x", sha256.Sum256(read(t, path("bank.der"))))
 	if i < 0 { // no token here has the usual form, and each says why
 		c.admin.ok(t, "key", "create", "moved/a", "--algorithm", "ecdsa-p256", "--exportable")
-		o := c.admin.refuses(t, 2, "--form rsa-oaep-sha1", "key", "export", "moved/a", "--to", path("bank.pem"), "--fingerprint", bank, "--out",
-			path("w"))
+		o := c.admin.refuses(t, 2, "has the form rsa-aes-sha1", "key", "export", "moved/a", "--to", path("bank.pem"), "--fingerprint", bank,
+			"--out", path("w"))
 		for _, n := range c.nodes {
 			if !strings.Contains(o.errors, "node "+n.id) {
 				t.Errorf("the refusal does not name %s: %s", n.id, o.errors)

@@ -113,10 +113,12 @@ func (l life) together(commands ...[]string) {
 		})
 	}
 	all.Wait()
-	for _, o := range outcomes {
-		if o.code != 0 || o.has("has a new share") != nil {
-			l.Fatal(o)
-		}
+	failed := slices.DeleteFunc(outcomes, func(o outcome) bool { return o.code == 0 && o.has("has a new share") == nil })
+	for _, o := range failed { // all of them, because the others wait for the one who fails
+		l.Errorf("%s\n%s%s", o, o.out, o.errors)
+	}
+	if len(failed) > 0 {
+		l.FailNow()
 	}
 	minutes := filepath.Join(l.TempDir(), "minutes")
 	l.admin.ok(l, "ceremony", "minutes", l.admin.field(l, "id", "ceremony", "status", "--purpose", commands[0][1]), "--out", minutes)
