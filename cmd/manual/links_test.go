@@ -63,8 +63,10 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %v", path, err)
-			} else if l[2] != "" && !slices.Contains(anchors(prose(t, target)), l[2]) {
-				t.Errorf("%s: %s has no heading #%s", path, target, l[2])
+			} else if l[2] != "" {
+				if same := slices.DeleteFunc(anchors(prose(t, target)), func(a string) bool { return a != l[2] }); len(same) != 1 {
+					t.Errorf("%s: %s has %d headings #%s", path, target, len(same), l[2])
+				}
 			}
 			checked++
 		}
