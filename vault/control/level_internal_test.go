@@ -50,7 +50,9 @@ func (l *logOf) commit(t *testing.T, id fsm.RequestID, c fsm.Command) {
 	l.committed = append(l.committed, data)
 }
 
-func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
+// newLog returns the log of a cluster at feature level 1.
+func newLog(t *testing.T) *logOf {
+	t.Helper()
 	j, err := journal.Open(t.TempDir(), datakey.New([datakey.Size]byte{}))
 	if err != nil {
 		t.Fatal(err)
@@ -62,9 +64,14 @@ func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
 		ExchangeKey: append([]byte{4}, make([]byte, 64)...), Device: fsm.Device{HSM: "soft token", Algorithms: []string{"ed25519"}},
 		GossipKey: []byte{1},
 	}})
+	return log
+}
+
+func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
+	log := newLog(t)
 	p, ctx, later := New(Config{Node: "n1", Replica: log.replica, Proposer: log}), t.Context(), laterCommand{New: true}
 
-	err = p.Tell(ctx, later) // the log has no Forward, so forwarding would panic
+	err := p.Tell(ctx, later) // the log has no Forward, so forwarding would panic
 	r, refused := errors.AsType[*Refused](err)
 	if !refused || r.Code != fsm.CodeUnsupported || !strings.Contains(r.Message, "conclave level raise 2") {
 		t.Errorf("at the node that was called: %v", err)

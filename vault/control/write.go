@@ -70,8 +70,16 @@ func (p *Plane) OrderOnce(ctx context.Context, c policy.Principal, cmd fsm.Comma
 }
 
 // Report proposes a command of this node's own, as one request however often it must be sent.
+// It waits for this node to apply a refusal too, so that the caller can see in State whether another report was simply faster.
 func (p *Plane) Report(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	return p.submit(ctx, nil, fsm.Entry{Command: cmd, Actor: p.actor(), RequestID: fsm.RequestID(warrant.NewRequestID(time.Now()))})
+	id := fsm.RequestID(warrant.NewRequestID(time.Now()))
+	result, err := p.submit(ctx, nil, fsm.Entry{Command: cmd, Actor: p.actor(), RequestID: id})
+	if result.Code != fsm.CodeOK {
+		ctx, cancel := bounded(ctx)
+		defer cancel()
+		_ = p.waitApplied(ctx, result.Index) // the refusal is the answer in any case
+	}
+	return result, err
 }
 
 func (p *Plane) actor() fsm.Actor {
