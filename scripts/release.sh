@@ -178,7 +178,9 @@ if wanted sbom; then
   sbom() {
     go tool -modfile=scripts/tools/cyclonedx-gomod/go.mod cyclonedx-gomod app -json -licenses -std -noserial -main "$3" -output "$work/sbom.json" "$2" 2>"$work/sbom.log" ||
       { cat "$work/sbom.log" >&2; exit 1; }
-    sed "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" "$work/sbom.json" >"$out/$1_${version}.sbom.json"
+    # For conclave-acme our own module is a local folder, whose hash would cover .git and dist. Its version names the commit.
+    sed -e "s/\"timestamp\": \"[^\"]*\"/\"timestamp\": \"$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)\"/" \
+      -e "\\|\"name\": \"$(go list -m)\",|,/\"purl\"/ { /\"hashes\"/,/],/d }" "$work/sbom.json" >"$out/$1_${version}.sbom.json"
   }
   sbom conclave . cmd/conclave
   sbom conclave-acme cmd/conclave-acme .
