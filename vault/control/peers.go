@@ -176,7 +176,7 @@ func AskAll[A any](ctx context.Context, p *Plane, s *fsm.State, query func(conte
 
 // AskOthers asks the other nodes, one after another, for what failed here, and waits for each at most that long. It stops at a refusal that every node would give.
 func AskOthers[A any](ctx context.Context, p *Plane, each time.Duration, kind string, question any, failed error) (A, error) {
-	failures := []error{failed}
+	failures := []error{fmt.Errorf("node %s: %w", p.Node, failed)}
 	for _, n := range p.State().Nodes() {
 		if n.ID == p.Node || n.DrainedAt != 0 {
 			continue
