@@ -162,11 +162,18 @@ func (k *Keeper) receiveShare(ctx context.Context, d deliveredShare) (ShareVerdi
 	}
 	k.NoticeLoss()
 	verdict := ShareVerdict{Node: k.plane.Node, Need: int(m.Threshold)}
+	open, _ := s.Ceremonies().Open(fsm.PurposeUnseal)
+	if open.ID != d.Ceremony && !k.hasAll(s) { // this node's own report may have ended it, and be waiting for its answer
+		if err := k.unsealing.Acquire(ctx, 1); err != nil {
+			return ShareVerdict{}, fmt.Errorf("waiting for an unseal that is under way: %w", err)
+		}
+		k.unsealing.Release(1)
+	}
 	if k.hasAll(s) {
 		verdict.Accepted, verdict.Unsealed, verdict.Have = true, true, verdict.Need
 		return verdict, nil
 	}
-	if open, _ := s.Ceremonies().Open(fsm.PurposeUnseal); open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
+	if open.ID != d.Ceremony { // whoever relayed the bundle may have kept it
 		return verdict, fmt.Errorf("%w: ceremony %s has ended, and node %s was sealed since or was not in it; give the share again: "+
 			"conclave unseal --identity FILE", control.ErrCeremony, d.Ceremony, k.plane.Node)
 	}
