@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -69,8 +70,13 @@ func (m *Monitor) ShowsDecoy(c policy.Principal, name fsm.KeyName) bool {
 	touched := func(record *fsm.Misuse) bool { return record.Who == c.ID && (record.Key == name || record.Folded) }
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, seen := range m.pending[fsm.DecoyTouched] {
-		if touched(seen) && !s.Misuses().Settled(*seen) {
+	s = m.plane.State() // under the lock, so that a record is pending, being sent or in this state
+	unapplied := slices.Collect(maps.Values(m.pending[fsm.DecoyTouched]))
+	for i := range m.sending {
+		unapplied = append(unapplied, &m.sending[i])
+	}
+	for _, seen := range unapplied {
+		if seen.Kind == fsm.DecoyTouched && touched(seen) && !s.Misuses().Settled(*seen) {
 			return false
 		}
 	}

@@ -33,6 +33,7 @@ type Monitor struct {
 
 	mu      sync.Mutex
 	pending map[fsm.MisuseKind]map[string]*fsm.Misuse // by slot
+	sending []fsm.Misuse                              // taken from pending, and neither applied nor put back yet
 }
 
 // New makes a monitor and starts nothing.
@@ -95,6 +96,7 @@ func (m *Monitor) report(ctx context.Context, may func(anyNew bool) bool) (waits
 	if len(batch) == 0 {
 		return waits
 	}
+	defer m.sent()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.plane.Patience(reportTime, control.ConnectTrips))
 	defer cancel()
 	err := m.plane.Tell(ctx, fsm.ReportMisuse{Node: m.plane.Node, Seen: batch})
@@ -107,6 +109,12 @@ func (m *Monitor) report(ctx context.Context, may func(anyNew bool) bool) (waits
 		}
 	}
 	return true
+}
+
+func (m *Monitor) sent() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sending = nil
 }
 
 // take removes the attempts for one entry: first those that open a record, and among them the critical kinds.
@@ -140,5 +148,6 @@ func (m *Monitor) take(s *fsm.State, may func(anyNew bool) bool) (batch []fsm.Mi
 		batch[i] = *pending[slot] // with what was added meanwhile; only this goroutine removes
 		delete(pending, slot)
 	}
+	m.sending = slices.Clone(batch)
 	return batch, true
 }
