@@ -8,7 +8,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -53,6 +52,8 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 		"cluster/lease/holder.go":           "e2e chaos upgrade planted slow slow-cluster slow-fsm race race-cluster vet lint replay",
 		"transport/pipeline/exit.go":        "e2e chaos upgrade planted slow race vet lint",
 		"fsm/walletdecision.go":             "e2e chaos upgrade wallets withdrawals slow slow-fsm race vet lint replay",
+		"transport/kmip/server.go":          "e2e chaos upgrade slow race vet lint kmip",
+		"scripts/test/results.txt":          "",
 		"fsm/spends.go":                     "e2e chaos upgrade wallets withdrawals slow slow-fsm race vet lint replay",
 		"hsm/soft/child.go":                 "e2e chaos upgrade wallets slow slow-hsm race vet lint",
 		"vault/wallet/bitcoin/psbt.go":      "e2e chaos upgrade wallets withdrawals slow race vet lint",
@@ -62,8 +63,10 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 		".github/workflows/test.yml":        "workflows",
 	}
 	// One call for each part is much faster than one of `test.sh plan` for each file.
-	script := `for file in table parts inputs; do . scripts/test/$file.sh; done
-		for name in $(having tier changed); do printf '%s\n' FILES | inputs_among $name | sed "s/$/ $name/"; done`
+	script := `for file in table parts products inputs; do . scripts/test/$file.sh; done
+		for name in e2e chaos upgrade planted wallets withdrawals slow slow-{cluster,hsm,fsm} race race-cluster \
+			vet lint workflows generate api replay kmip
+		do printf '%s\n' FILES | inputs_among $name | sed "s/$/ $name/"; done`
 	script = strings.Replace(script, "FILES", strings.Join(slices.Collect(maps.Keys(cases)), " "), 1)
 	for line := range strings.Lines(checkout(t).bash(t, script)) {
 		file, part, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -178,19 +181,15 @@ func TestEveryFuzzTargetHasOnePart(t *testing.T) {
 	}
 }
 
-func TestCIRunsEveryPartInItsTurn(t *testing.T) {
+// A part without inputs would pass once, and never be due again.
+func TestEveryPartHasInputs(t *testing.T) {
 	t.Parallel()
-	used := map[string]bool{}
 	for part, row := range partRows(t) {
-		if len(row["slice"]) == 1 {
-			used[row["slice"][0]] = true
-		} else if tier := strings.Join(row["tier"], " "); tier != "quick" && tier != "changed" {
-			t.Errorf("%s has neither a tier nor a slice", part)
+		if len(slices.Concat(row["programs"], row["suites"], row["covers"], row["files"], row["fuzz"], row["package"])) == 0 {
+			t.Errorf("%s declares no inputs", part)
 		}
-	}
-	for n := range len(used) {
-		if !used[strconv.Itoa(n+1)] {
-			t.Errorf("slice %d of the rotation is empty", n+1)
+		if tier := strings.Join(row["tier"], " "); !slices.Contains([]string{"", "quick", "gate"}, tier) {
+			t.Errorf("%s has the unknown tier %q", part, tier)
 		}
 	}
 }

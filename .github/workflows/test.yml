@@ -20,14 +20,21 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false
-      # Go's build cache also holds the record of green runs, so each commit saves its own.
-      - uses: actions/cache@v4
+      # Go's build cache also holds the results of the parts, so every run saves it, above all a run that failed.
+      - uses: actions/cache/restore@v4
         with:
           path: |
             ~/.cache/go-build
             ~/go/pkg/mod
-          key: go-${{ github.sha }}
+          key: go-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: go-
       # The tests of full disks need user namespaces, which Ubuntu restricts.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ./.ci/run
+      - uses: actions/cache/save@v4
+        if: always()
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: go-${{ github.run_id }}-${{ github.run_attempt }}

@@ -9,7 +9,7 @@ node=./cmd/internal/node
 export GOGC=${GOGC:-400}
 
 # Each test binary has a time limit of its own, so that a hang names its goroutines.
-# The longer one is for tests that build foreign programs, or run in the background or with the race detector.
+# The longer one is for tests that build foreign programs, or run with the race detector.
 limit=25m long_limit=60m
 [ -z "${CONCLAVE_LONG:-}" ] || limit=6h long_limit=6h # the long forms include hours of virtual time
 gotest() { go test -vet=off -timeout "$limit" "$@"; }
@@ -27,19 +27,20 @@ any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'
 
 # The quick run.
 
-part format "gofmt has nothing to change" tier=quick
+part format "gofmt has nothing to change" tier=quick files='.*\.go$'
 part_format() {
   local bad
   bad=$(find . -path './.*' -prune -o -name '*.go' ! -name '*.pb.go' -print0 | xargs -0 gofmt -l)
   [ -z "$bad" ] || { echo "gofmt would change:"; echo "$bad"; return 1; }
 }
 
-part generated "the generated code is that of the .proto files, by its checksums" tier=quick
+part generated "the generated code is that of the .proto files, by its checksums" tier=quick \
+  files='.*\.(proto|pb\.go)$ .*/openapi\.json$ scripts/generated\.sum'
 part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "run make generate, and commit what it writes"; return 1; }; }
 
 # More packages run at a time than there are cores, because many tests wait. A soak that is cut short says nothing.
 # The end-to-end tests are not taken from Go's cache, which does not see the program that they run.
-part short "the short tests of every package; a user's first hour with a real cluster" tier=quick
+part short "the short tests of every package; a user's first hour with a real cluster" tier=quick files=.
 part_short() {
   local code=0
   go build ./cmd/internal/... # once, for both
@@ -51,7 +52,7 @@ part_short() {
 
 # Real processes.
 
-part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" tier=changed \
+part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" tier=gate \
   programs=./cmd/conclave suites=./cmd/e2e files='docs/ README\.md$ hsm/pkcs11/testdata/'
 part_e2e() {
   local name elsewhere=(TestSealedUntilCustodiansCome)
@@ -59,32 +60,31 @@ part_e2e() {
   gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" ./cmd/e2e # four at a time, because they often wait
 }
 
-part chaos "kills, cuts and pauses, and every signature judged" tier=changed programs=$node suites=./cmd/e2e/chaos
+part chaos "kills, cuts and pauses, and every signature judged" programs=$node suites=./cmd/e2e/chaos
 part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
 
 releases='cmd/e2e/releases/ scripts/test/released\.sh'
-part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back" tier=changed \
+part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back" \
   programs=./cmd/conclave suites=./cmd/e2e/upgrade files="$releases" pages=upgrade
 part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
-part planted "the fault campaigns catch five programs that lack a rule" tier=changed slice=5 \
+part planted "the fault campaigns catch five programs that lack a rule" \
   covers='vault/guard/ vault/audit/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' \
   files='scripts/planted\.sh cmd/internal/node/(campaign|faults|terrain)_test\.go'
 part_planted() { ./scripts/planted.sh campaign; }
 
-part two-leaders "a staged election catches a program that can elect two leaders in one term" tier=changed slice=5 \
+part two-leaders "a staged election catches a program that can elect two leaders in one term" \
   covers='cluster/raft' files='scripts/planted\.sh'
 part_two-leaders() { ./scripts/planted.sh raft; }
 
-part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" tier=changed slice=12 \
+part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" \
   package=interop/wallets pages="wallet-clients wallets" install="jq electrum" \
   covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
-ahead_wallets() { go test -C interop/wallets -vet=off -c -o /dev/null; }
 
-part withdrawals "the example service pays each withdrawal once on geth's chain, wherever it is interrupted" tier=changed slice=12 \
+part withdrawals "the example service pays each withdrawal once on geth's chain, wherever it is interrupted" \
   package=interop/wallets/withdrawals files='interop/wallets/go\.' covers='(fsm|transport|vault)/.*wallet fsm/spends'
 
-part solana "solana-go builds and verifies what Solana wallets sign, and reads their recovered keys" tier=changed slice=12 \
+part solana "solana-go builds and verifies what Solana wallets sign, and reads their recovered keys" \
   package=interop/wallets/solana pages="wallet-clients wallets" files='interop/wallets/go\.' \
   covers='vault/wallet/(solana|chain|hd)/ cmd/internal/(commands/wallet/|recovery/wallets)'
 
@@ -101,17 +101,17 @@ with_long_forms() {
 # The packages at the bottom change less often than the others, so they have parts of their own.
 unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
 
-part slow "the tests of cmd, transport, vault and scripts, without -short" tier=changed \
+part slow "the tests of cmd, transport, vault and scripts, without -short" tier=gate \
   suites='./cmd/conclave ./cmd/internal/... ./scripts/... ./transport/... ./vault/...' files='docs/ scripts/'
 part_slow() { unshortened 'cmd|scripts|transport|vault'; }
 
-part slow-cluster "the tests of cluster, without -short" tier=changed suites=./cluster/...
+part slow-cluster "the tests of cluster, without -short" suites=./cluster/...
 part_slow-cluster() { unshortened cluster; }
 
-part slow-hsm "the tests of hsm, without -short" tier=changed suites=./hsm/...
+part slow-hsm "the tests of hsm, without -short" suites=./hsm/...
 part_slow-hsm() { unshortened hsm; }
 
-part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" tier=changed lane=back suites=./fsm/...
+part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" suites=./fsm/...
 part_slow-fsm() {
   gotest ./fsm/release/... ./fsm/warrant
   gotest -cover ./fsm | awk '
@@ -129,27 +129,26 @@ unraced=(TestSoak TestMovedNode TestDisksThatLie)
 
 concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/audit/usage ./vault/audit/journal"
 concurrent+=" ./vault/custody/seal ./vault/identity/members ./vault/audit/feed ./vault/audit/archive ./vault/control ./hsm/internal/drain"
-part race "the short tests of the packages in which goroutines meet, with the race detector" tier=changed suites="$concurrent"
+part race "the short tests of the packages in which goroutines meet, with the race detector" suites="$concurrent"
 part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
-ahead_race() { raced -exec true $concurrent; }
 
-part race-cluster "the short tests of cluster, with the race detector" tier=changed suites='./cluster ./cluster/lease'
+part race-cluster "the short tests of cluster, with the race detector" suites='./cluster ./cluster/lease'
 part_race-cluster() { raced -short -skip "$(exactly "${unraced[@]}")" ./cluster ./cluster/lease; }
 
 # Checks of the source.
 
-part vet "go vet has no complaint" tier=changed lane=back files="$any_go"
+part vet "go vet has no complaint" tier=gate files="$any_go"
 part_vet() { go vet ./...; }
 
-part lint "golangci-lint accepts the code that is new since its baseline" tier=changed lane=back \
+part lint "golangci-lint accepts the code that is new since its baseline" tier=gate \
   files='.*\.go$ \.golangci scripts/lint\.sh scripts/tools/golangci-lint/'
 part_lint() { ./scripts/lint.sh; }
 
-part workflows "actionlint accepts the workflows for GitHub" tier=changed lane=back files='\.github/ scripts/tools/actionlint/'
+part workflows "actionlint accepts the workflows for GitHub" files='\.github/ scripts/tools/actionlint/'
 part_workflows() { go tool -modfile=scripts/tools/actionlint/go.mod actionlint .github/workflows/*.yml; }
 
 buf='buf scripts/test/googleapis scripts/tools/buf/'
-part generate "the generators yield the committed code; the .proto files are well-formed" tier=changed lane=back \
+part generate "the generators yield the committed code; the .proto files are well-formed" \
   programs='./scripts/openapi ./scripts/sdk' files="$buf"' .*\.(proto|pb\.go)$ .*/openapi\.json$ scripts/tools/(protoc-|grpc-gateway)'
 part_generate() {
   local file
@@ -162,15 +161,15 @@ part_generate() {
   done
 }
 
-part api "the gRPC API and the public Go packages are compatible with the last release" tier=changed lane=back \
+part api "the gRPC API and the public Go packages are compatible with the last release" \
   programs='./transport/client ./transport/vaultpb ./transport/kind ./fsm/warrant' files="$releases $buf"' .*\.proto$ scripts/api\.sh scripts/tools/apidiff/'
 part_api() { ./scripts/api.sh; }
 
-part replay "the last release and this build give the same digests for random commands" tier=changed lane=back \
+part replay "the last release and this build give the same digests for random commands" \
   suites=./fsm files="$releases"' scripts/replay\.sh'
 part_replay() { ./scripts/replay.sh; }
 
-part modules "every go.mod is tidy; go vet in interop; the tests of conclave-acme" slice=1 files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
+part modules "every go.mod is tidy; go vet in interop; the tests of conclave-acme" files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
 part_modules() {
   local dir
   go mod verify
@@ -181,38 +180,39 @@ part_modules() {
   gotest .
 }
 
-# The rotation.
+# Long runs, other builds and other systems.
 
-part static "staticcheck has no complaint" slice=1 lane=back files='scripts/tools/staticcheck/'
+part static "staticcheck has no complaint" files="$any_go scripts/tools/staticcheck/"
 part_static() { go tool -modfile=scripts/tools/staticcheck/go.mod staticcheck ./...; }
 
 campaigns=(TestNothingIsReleasedAgainstAnAcknowledgedRestriction TestDisksThatLie)
-part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" slice=2 lane=back
+part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" suites=$node
 part_full() {
   limit=$long_limit
   gotest -run "$(exactly "${campaigns[@]}")" $node
   gotest ./fsm -run '^$' -bench Scale -benchtime 1x
 }
 
-part e2e-devices "real clusters on PKCS #11 devices" slice=29 package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices' \
+part e2e-devices "real clusters on PKCS #11 devices" package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
-part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" slice=29 package=cmd/e2e \
+part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" package=cmd/e2e \
   files='hsm/pkcs11/(patience|supervise)\.go cmd/internal/node/hung\.go vault/custody/seal/exit\.go' tests=TestAHungModuleEndsItsNode
-part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" slice=30 package=cmd/e2e \
+part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" package=cmd/e2e \
   covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='ceremonies unseal first-cluster new-custodian repair upgrade'
-part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" slice=29 \
+part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" \
   package=cmd/e2e covers='cmd/internal/commands/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
   pages='credentials reports datacenters audit'
 
-part upgrade-softhsm "the same upgrade on PKCS #11 devices" slice=4 files="$releases" covers='hsm/pkcs11/'
+part upgrade-softhsm "the same upgrade on PKCS #11 devices" files="$releases" covers='hsm/pkcs11/'
 part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
-part campaign "three minutes of every kind of fault, and more in containers" slice=7 covers='cmd/e2e/chaos/' files='scripts/chaos\.sh'
+part campaign "three minutes of every kind of fault, and more in containers" covers='cmd/e2e/chaos/' files='scripts/chaos\.sh'
 part_campaign() { ./scripts/chaos.sh; }
 
-part older "upgrade, api and replay, against the releases before the last one" slice=3 files="$releases"
+part older "upgrade, api and replay, against the releases before the last one" \
+  files="$releases"' cmd/e2e/upgrade/ .*\.proto$ scripts/(api|replay)\.sh' covers='fsm/ transport/(client|kind)/'
 part_older() {
   export CONCLAVE_RELEASES=older
   part_api
@@ -220,13 +220,13 @@ part_older() {
   gotest -count=1 ./cmd/e2e/upgrade
 }
 
-part guards "the compatibility checks catch five planted breaks" slice=5 lane=back files='scripts/planted\.sh'
+part guards "the compatibility checks catch five planted breaks" files="$releases"' scripts/(planted|api|replay)\.sh'
 part_guards() { ./scripts/planted.sh compatibility; }
 
-part migrate "a cluster that release 0.1 wrote is migrated" slice=4 package=cmd/e2e/migrate pages=upgrade \
+part migrate "a cluster that release 0.1 wrote is migrated" package=cmd/e2e/migrate pages=upgrade \
   covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
 
-part release "a release is the same bytes wherever it is made, and users can verify it" slice=6 \
+part release "a release is the same bytes wherever it is made, and users can verify it" \
   files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/ cmd/conclave-acme/go\.'
 part_release() {
   ./scripts/packages.sh install zip unzip
@@ -242,7 +242,7 @@ engine() {
 }
 
 # Where there is a Docker engine, a test that did not run is a failure. So is an engine that we may not call.
-part compose "the cluster in containers" slice=7 pages=containers \
+part compose "the cluster in containers" pages=containers \
   files='cmd/e2e/compose/ Dockerfile \.dockerignore docker-compose scripts/(image|compose|build)\.sh'
 part_compose() {
   local found log=$work/compose.log
@@ -258,10 +258,9 @@ part_compose() {
   gotest -count=1 -v ./cmd/e2e/compose/... 2>&1 | tee "$log" && grep -q '^--- PASS: TestContainers ' "$log" ||
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
-ahead_compose() { ./scripts/build.sh /dev/null; ./scripts/build.sh /dev/null conclave-acme; }
 
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
-part portable "the program without cgo, and the erasing of temporaries" slice=8 lane=back covers='hsm/'
+part portable "the program without cgo, and the erasing of temporaries" covers='hsm/'
 part_portable() {
   export CGO_ENABLED=0
   go build -o /dev/null ./cmd/conclave
@@ -272,7 +271,7 @@ part_portable() {
 
 # After every change, TestTheProgramIsWellTypedOnEverySystem finds what would not compile, without compiling. This part takes minutes.
 # The tests are written for Linux, so an overlay hides them from go vet.
-part systems "go vet has no complaint about the program for Windows and macOS" slice=8 lane=back files='.*_(windows|darwin|unix|other)\.go$'
+part systems "go vet has no complaint about the program for Windows and macOS" files='.*_(windows|darwin|unix|other)\.go$'
 part_systems() {
   local target
   export CGO_ENABLED=0
@@ -285,25 +284,25 @@ part_systems() {
   done
 }
 
-part soaks "tokens with thousands of open keys leak nothing" slice=2 covers='hsm/(soft|pkcs11)/'
+part soaks "tokens with thousands of open keys leak nothing" covers='hsm/(soft|pkcs11)/'
 part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 
-part fuzz-core "each fuzz target of cluster, fsm and hsm" slice=9 fuzz='cluster fsm hsm'
-part fuzz-vault "each fuzz target of vault" slice=10 fuzz=vault
-part fuzz-front "each fuzz target of transport and cmd" slice=11 fuzz='transport cmd'
-part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" slice=12 fuzz=interop/wallets
+part fuzz-core "each fuzz target of cluster, fsm and hsm" fuzz='cluster fsm hsm'
+part fuzz-vault "each fuzz target of vault" fuzz=vault
+part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
+part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
 
 # The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
-part race-core "all tests of cluster, fsm and hsm, with the race detector" slice=13 files='cluster/ fsm/ hsm/'
+part race-core "all tests of cluster, fsm and hsm, with the race detector" files='cluster/ fsm/ hsm/'
 part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/...; }
-part race-vault "all tests of vault and transport, with the race detector" slice=14 files='vault/ transport/'
+part race-vault "all tests of vault and transport, with the race detector" files='vault/ transport/'
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
-part race-cmd "all tests of the commands, with the race detector" slice=15 files='cmd/(conclave|internal)/'
+part race-cmd "all tests of the commands, with the race detector" files='cmd/(conclave|internal)/'
 part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
-part race-node-a "the tests of the node whose names begin with A, with the race detector" slice=16 files=cmd/internal/node/
+part race-node-a "the tests of the node whose names begin with A, with the race detector" files=cmd/internal/node/
 part_race-node-a() { raced_whole -run '^TestA' $node; }
-part race-node-b "the other tests of the node, with the race detector" slice=17 files=cmd/internal/node/
+part race-node-b "the other tests of the node, with the race detector" files=cmd/internal/node/
 part_race-node-b() { raced -skip "^TestA|$(exactly "${unraced[@]}")" $node; }
 
 # run_package PART runs the tests of a row that names its package.

@@ -2,10 +2,9 @@
 #
 #   part NAME DESCRIPTION FIELD=VALUE…
 #
-# When it runs. Each part has a tier, a slice or both.
+# When it runs. A part without a tier runs in CI when it is due, or when time is left; see results.sh.
 #   tier=quick    in every run of ./scripts/test.sh
-#   tier=changed  in CI, unless it has passed on this machine with the same inputs
-#   slice=N       in CI, when the commit's hash chooses this slice of the rotation
+#   tier=gate     in every run of CI
 #
 # Its inputs. Paths are extended regular expressions, which match the beginning of a file's path.
 #   programs      Go packages, with all that they import; not their tests, and not the manual that the program embeds
@@ -22,19 +21,18 @@
 #   install       Debian packages to install, as scripts/packages.sh describes them
 #   unpack        Debian packages of servers, which are only unpacked
 #   containers    those of its tests that need root and a Docker engine
-#   lane=back     it only computes and has no deadlines in real time, so it can run at the lowest priority beside other parts
 #
-# Parts run in the order of their rows.
+# A part that cannot run on this machine prints "WHAT: NOT RUN" and succeeds. It stays due.
 
 every=()
-declare -A what row
+declare -A what definition row
 
 part() {
   local field
   every+=("$1")
-  what[$1]=$2
+  what[$1]=$2 definition[$1]=${*:3}
   for field in "${@:3}"; do
-    [[ $field =~ ^(tier|slice|programs|suites|covers|files|pages|tools|fuzz|package|tests|install|unpack|containers|lane)= ]] ||
+    [[ $field =~ ^(tier|programs|suites|covers|files|pages|tools|fuzz|package|tests|install|unpack|containers)= ]] ||
       { echo "part $1 has an unknown field: $field" >&2; exit 2; }
     row[$1.${field%%=*}]=${field#*=}
   done
@@ -51,21 +49,4 @@ words() {
 having() {
   local name
   for name in "${every[@]}"; do [[ ${row[$name.$1]:-} != $2 ]] || echo "$name"; done
-}
-
-# slices prints how many the rotation has. They are numbered from 1, without gaps.
-slices() {
-  local name last=0
-  for name in "${every[@]}"; do ((${row[$name.slice]:-0} <= last)) || last=${row[$name.slice]}; done
-  echo "$last"
-}
-
-# list PART… describes them.
-list() {
-  local name when
-  for name; do
-    when=${row[$name.tier]:-}
-    [ -z "${row[$name.slice]:-}" ] || when+="${when:+, }slice ${row[$name.slice]}"
-    printf '  %-15s %-17s %s\n' "$name" "$when" "${what[$name]}"
-  done
 }
