@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Release 0.3. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
-baseline=32b1ffaead6583d573ef52f8cf91b491c3f679d9
+# Release 0.4. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
+baseline=f1a74463b6440ce2ac956a7cac945c5399aff87f
 git cat-file -e "$baseline^{commit}" 2>/dev/null ||
   { echo "this check needs commit ${baseline:0:8} from the git history; use a full clone, or run git fetch --unshallow" >&2; exit 1; }
 
