@@ -29,6 +29,9 @@ func (l *Leases) AckedBy(table *lease.Table, index uint64) (lease.Ack, error) {
 	return l.acked(index)
 }
 
+// Table is the lease table of the node's present term, or nil.
+func (l *Leases) Table() *lease.Table { return l.table() }
+
 // RenewReply answers a lease.Renew.
 type RenewReply = renewReply
 

@@ -150,6 +150,7 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 		return
 	}
 	table := lease.NewTable(n.cfg.Lease, n.cfg.Clock, term, elected, names(n.Voters()))
+	table.Confine(n.Term)
 	table.Inherit(n.cfg.Floor())
 	table.Withhold(n.Leases.withheld)
 	table.Incumbents(n.Leases.incumbent)

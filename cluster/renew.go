@@ -54,7 +54,7 @@ func (l *Leases) WantAvailable() { l.holder.Want() }
 func (l *Leases) grant(r lease.Renew) (lease.Grant, error) {
 	// First of all, and whoever leads: what follows must not rest on a clock that this very message shows to have stood still.
 	_ = l.hear(lease.Reading{Boot: r.Boot, Uptime: r.Uptime}, nil)
-	table := l.node.tenure.Load()
+	table := l.table()
 	if table == nil {
 		return lease.Grant{}, ErrNotLeader // or it does not know yet what earlier leaders committed
 	}

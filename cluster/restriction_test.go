@@ -98,6 +98,22 @@ func TestATableOfAnEarlierTermAcknowledgesNothing(t *testing.T) {
 	})
 }
 
+// TestATableOfAnEarlierTermGrantsNothing: a renewal has found the table, and is paused until another node leads.
+func TestATableOfAnEarlierTermGrantsNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		first := w.form(3)
+		table := first.Leases.Table()
+		if err := first.TransferTo(t.Context(), "n2"); err != nil {
+			t.Fatal(err)
+		}
+		w.within(election, "the next term", func() bool { return first.Term() > table.Term() })
+		late := lease.Renew{Node: "n4", Boot: "late", Term: table.Term()}
+		if grant, err := table.Renew(late, first.reg.floor); !errors.Is(err, lease.ErrDeposed) {
+			t.Errorf("granted %s, %v", grant.Duration, err)
+		}
+	})
+}
+
 // TestNoLeaseOutlivesAnAcknowledgement is the promise itself, at every moment around the fall of a leader: a valid lease and a
 // state without an acknowledged restriction are never seen together.
 func TestNoLeaseOutlivesAnAcknowledgement(t *testing.T) {

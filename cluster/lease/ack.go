@@ -37,6 +37,9 @@ func (t *Table) Acked(k Kind, index uint64, serving []string) Ack {
 			}
 		}
 	}
+	if t.deposed() {
+		return Ack{Pending: t.concerned(k, serving, now), Next: t.cfg.Period()}
+	}
 	if a.Done = len(a.Pending) == 0; !a.Done {
 		a.Expired = nil
 	}
@@ -149,7 +152,7 @@ func (t *Table) Drained(k Kind, node string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clock.Now()
-	if last := t.sinceElection(); now <= max(last[Serving], last[k]) {
+	if last := t.sinceElection(); now <= max(last[Serving], last[k]) || t.deposed() {
 		return false
 	}
 	s := t.nodes[node]

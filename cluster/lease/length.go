@@ -61,7 +61,7 @@ func (t *Table) onlyShort(now time.Duration) bool {
 func (t *Table) LongExpired() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.lengths.State() == Shortening && t.clock.Now() > t.longUntil
+	return t.lengths.State() == Shortening && t.clock.Now() > t.longUntil && !t.deposed()
 }
 
 // ShortTerm is the term of the last grant that this process received, if that grant was OnlyShort. Otherwise it is 0.

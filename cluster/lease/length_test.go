@@ -142,6 +142,55 @@ func TestLengthScenarios(t *testing.T) {
 	}
 }
 
+// TestDeposedTableScenarios: node 0 is deposed, and its table then reads a length that node 1 has committed.
+func TestDeposedTableScenarios(t *testing.T) {
+	lengthen := func(m *model, then time.Duration) {
+		m.nodes[1].elect()
+		m.run(m.now+time.Second, func() bool { return m.nodes[1].table != nil })
+		m.nodes[1].add(entry{sets: true, length: Long})
+		m.run(m.now+then, nil)
+	}
+	for name, run := range map[string]func(*model){
+		// A renewal of the old term arrives late. Node 1 was elected with short leases, and waits only for those.
+		"a late renewal": func(m *model) {
+			p := m.nodes[2]
+			seq := p.holder.seq
+			m.run(m.now+time.Second, func() bool { return p.holder.seq > seq }) // its next renewal is a period away
+			p.renewWith(m.nodes[0], m.cfg.Period()*3/4, 0)
+			lengthen(m, m.cfg.Period()/2)
+			m.cut[[2]int{1, 2}], m.cut[[2]int{2, 1}] = true, true
+			m.run(m.now+m.cfg.Period()/2, nil) // the old table answers
+			m.nodes[1].propose()
+		},
+		// The old table knows nothing of the long leases that node 1 has granted.
+		"a later shortening": func(m *model) {
+			lengthen(m, 5*time.Second)
+			m.nodes[1].add(entry{sets: true, length: Shortening})
+			m.run(m.now+100*time.Millisecond, nil)
+			if m.nodes[0].former.LongExpired() {
+				m.nodes[1].add(entry{sets: true, length: Short})
+				m.run(m.now+100*time.Millisecond, nil)
+			}
+			m.replace(1, 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, 3, 7)
+			m.calm = true
+			m.nodes[0].elect()
+			m.run(30*time.Second, nil)
+			run(m)
+			m.run(m.now+20*time.Second, nil)
+			if last := uint64(len(m.nodes[0].disk.log)); m.acked != last {
+				t.Errorf("the restriction at %d was not acknowledged", last)
+			}
+			if m.violations > 0 {
+				t.Errorf("%d violations", m.violations)
+			}
+		})
+	}
+}
+
 // set has the first node commit a length, and lets some time pass.
 func (m *model) set(length Length, then time.Duration) {
 	m.nodes[0].add(entry{sets: true, length: length})

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
 	"math/rand/v2"
@@ -93,6 +94,7 @@ type process struct {
 	noop    uint64 // index of its first entry
 	matched map[int]uint64
 	table   *Table
+	former  *Table // of the last term that it led; renewals still reach it
 	waiting []uint64
 	pushed  map[uint64]bool // of waiting: whose fences were asked for
 }
@@ -288,10 +290,11 @@ func (p *process) renewWith(leader *process, there, back time.Duration) {
 	applied := func() uint64 { return m.report(p) }
 	r := p.holder.Renew(func() uint64 { return p.disk.term }, applied)
 	m.deliver(p, leader, there, func() {
-		if leader.table == nil {
+		table := cmp.Or(leader.table, leader.former)
+		if table == nil {
 			return
 		}
-		g, err := leader.table.Renew(r, func() uint64 { return leader.applied })
+		g, err := table.Renew(r, func() uint64 { return leader.applied })
 		if err != nil {
 			return
 		}
@@ -378,6 +381,7 @@ func (p *process) append(from *process, term uint64, log []entry, commit uint64)
 // hear of a term: whoever leads an older one leads no more.
 func (p *process) hear(term uint64) {
 	if term > p.disk.term {
+		p.former = cmp.Or(p.table, p.former)
 		p.disk.term, p.leading, p.table, p.waiting = term, 0, nil, nil
 	}
 }
@@ -415,6 +419,7 @@ func (p *process) apply(index uint64) {
 		if p.leading != 0 && p.table == nil && p.applied >= p.noop {
 			p.table = NewTable(p.m.cfg, p, p.leading, p.elected, names(len(p.m.nodes)))
 			p.leader = p
+			p.table.Confine(func() uint64 { return p.disk.term })
 			p.table.Lengths(p.lengths())
 			p.table.Incumbents(func(node string) (string, uint64) {
 				var id int

@@ -35,6 +35,10 @@ var removals = []struct{ rule, test, file, from, to string }{
 		"t.lengths.Agreed == nil && now > t.longUntil", "(t.lengths.Agreed == nil && now > t.longUntil || REMOVED)"},
 	{"long leases expire before the state forgets them", "TestLengthScenarios/a_length_just_shortened", "length.go",
 		"t.clock.Now() > t.longUntil", "(t.clock.Now() > t.longUntil || REMOVED)"},
+	{"a deposed table grants nothing", "TestDeposedTableScenarios/a_late_renewal", "table.go",
+		"if t.deposed() {", "if t.deposed() && !REMOVED {"},
+	{"a deposed table ends no shortening", "TestDeposedTableScenarios/a_later_shortening", "length.go",
+		"!t.deposed()", "(!t.deposed() || REMOVED)"},
 	{"how long a process has run proves nothing", "TestRareScenarios/how_long_a_process_has_run", "table.go", "for k, last := range t.sinceElection() {\n\t\tif young", "if REMOVED {\nsettled = r.Uptime\n}\nfor k, last := range t.sinceElection() {\n\t\tif young"},
 }
 

@@ -9,8 +9,8 @@ import (
 
 // Why a renewal was refused.
 var (
-	// ErrDeposed: the holder has seen a higher term, so this leader's time is over.
-	ErrDeposed = errors.New("lease: holder is in a higher term")
+	// ErrDeposed: the holder or the leader's own node has seen a higher term, so this leader's time is over.
+	ErrDeposed = errors.New("lease: the leader's term is over")
 	// ErrTooManyBoots: a node restarts faster than its leases run out.
 	ErrTooManyBoots = errors.New("lease: too many restarts of one node within a lease")
 	// ErrOlderTwin: a later process of the same node has renewed here, or two run on copies of one storage. Only one may serve.
@@ -33,7 +33,8 @@ type Table struct {
 	term    uint64
 	elected time.Duration
 
-	inherited uint64 // index of the last restriction of earlier terms
+	inherited uint64        // index of the last restriction of earlier terms
+	nodeTerm  func() uint64 // see Confine
 
 	mu        sync.Mutex
 	seq       uint64
@@ -82,7 +83,7 @@ type sentMark struct {
 // latest configuration, this node among them.
 func NewTable(cfg Config, clock Clock, term uint64, elected time.Duration, voters []string) *Table {
 	return &Table{
-		cfg: cfg, clock: clock, term: term, elected: elected,
+		cfg: cfg, clock: clock, term: term, elected: elected, nodeTerm: func() uint64 { return term },
 		voters: slices.Clone(voters), nodes: make(map[string]*standing), withheld: func(string) bool { return false },
 		incumbent: func(string) (string, uint64) { return "", 0 },
 		lengths:   Lengths{State: func() Length { return Short }}, earlier: cfg.D, longUntil: -1,
@@ -91,6 +92,14 @@ func NewTable(cfg Config, clock Clock, term uint64, elected time.Duration, voter
 
 // Inherit completes a new table, before its first use: floor is that of the leader's state when it had applied everything committed before its term.
 func (t *Table) Inherit(floor uint64) { t.inherited = floor }
+
+// Confine completes a new table, before its first use. nodeTerm reads raft's current term on the leader's node, and is
+// called under the table's lock. Once that term differs from the table's, the table grants and confirms nothing.
+func (t *Table) Confine(nodeTerm func() uint64) { t.nodeTerm = nodeTerm }
+
+// deposed reports whether the node has left the table's term. Call it after the last read of the state: a node enters
+// a term before it applies that term's entries, so false proves that no later leader wrote what was read.
+func (t *Table) deposed() bool { return t.nodeTerm() != t.term }
 
 // Term of the table.
 func (t *Table) Term() uint64 { return t.term }
@@ -171,7 +180,11 @@ func (t *Table) Renew(r Renew, floor func() uint64) (Grant, error) {
 	if t.judge(r) {
 		return Grant{}, ErrOutvoted
 	}
-	return t.grant(r, b, now, floor()), nil
+	g := t.grant(r, b, now, floor())
+	if t.deposed() {
+		return Grant{}, ErrDeposed
+	}
+	return g, nil
 }
 
 // judge notes whether a node's history differs from this leader's, and reports whether those of most voters do. If the two cannot be compared the last judgement

@@ -613,3 +613,32 @@ func TestRestartsAreBounded(t *testing.T) {
 		t.Errorf("after the leases have run out: %v", err)
 	}
 }
+
+// TestTheTermIsReadAfterTheState deposes the leader while its table reads the state, which an earlier check would miss.
+func TestTheTermIsReadAfterTheState(t *testing.T) {
+	for name, affirms := range map[string]func(*board) bool{
+		"Renew": func(b *board) bool {
+			_, err := b.table.Renew(b.holders["n1"].Renew(fixed(2), fixed(1)), fixed(0))
+			return err == nil
+		},
+		"Acked":       func(b *board) bool { return b.table.Acked(lease.Serving, 1, []string{"n1"}).Done },
+		"LongExpired": func(b *board) bool { return b.table.LongExpired() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBoard(t, "n1")
+			var term, afterRead uint64 = 2, 2
+			b.table.Confine(func() uint64 { return term })
+			b.table.Lengths(lease.Lengths{State: func() lease.Length { term = afterRead; return lease.Shortening }})
+			b.table.Incumbents(func(string) (string, uint64) { term = afterRead; return "", 0 })
+			b.clock.now += time.Minute
+			b.settle(1, "n1")
+			if !affirms(b) || !b.table.Drained(lease.Serving, "observer") {
+				t.Fatal("the table refuses in its own term")
+			}
+			afterRead = 3
+			if affirms(b) || b.table.Drained(lease.Serving, "observer") {
+				t.Error("the table answers from the state of a later term")
+			}
+		})
+	}
+}
