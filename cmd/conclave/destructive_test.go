@@ -22,7 +22,7 @@ func destructivePaths(c *cobra.Command) (paths []string) {
 	if c.GroupID == "On a node's machine" || c.Name() == "context" {
 		return nil
 	}
-	if c.Runnable() && cli.Destructive(c) {
+	if c.Runnable() && cli.Destructive(c) && c.Annotations["topic"] == "" { // rotate-master is also a topic
 		paths = append(paths, strings.TrimPrefix(c.CommandPath(), "conclave "))
 	}
 	for _, sub := range c.Commands() {

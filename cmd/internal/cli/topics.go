@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -144,9 +145,7 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 	for _, t := range all {
 		for _, name := range t.names {
 			if child(root, name) == nil { // "conclave NAME" shows the topic too
-				c := &cobra.Command{Use: name, Short: t.title}
-				c.SetHelpFunc(func(*cobra.Command, []string) { e.showHelp(t.text()) })
-				root.AddCommand(c)
+				root.AddCommand(e.topicCommand(name, t))
 			}
 		}
 	}
@@ -160,8 +159,14 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 			e.showHelp(all[i].text())
 			return nil
 		}
-		if found, _, err := root.Find(args); len(args) > 0 && (err != nil || found == root) { // the root takes any argument
+		switch found, rest, err := root.Find(args); {
+		case len(rest) == 0:
+		case err != nil || found == root: // the root takes any argument
 			return BadArgument(fmt.Sprintf("there is no topic %q", args[0]), suggestTopics(root, all, args[0]))
+		case found.Annotations[topicAnnotation] != "":
+			return found.ValidateArgs(rest)
+		case found.HasSubCommands() && !takesArguments(found):
+			return needsSubcommand(found, rest)
 		}
 		showCommand(c, args)
 		return nil
@@ -175,6 +180,54 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 		}
 		return found, directive
 	}
+}
+
+// topicAnnotation marks the commands that only show a topic. Its value is the topic's current name.
+const topicAnnotation = "topic"
+
+// topicCommand makes "conclave NAME" show a topic. The command is runnable because cobra checks the arguments of no
+// other kind, and "conclave tokens revoke ID" must not pass for a revocation.
+func (e *Env) topicCommand(name string, t topic) *cobra.Command {
+	c := &cobra.Command{
+		Use: name, Short: t.title, Hidden: true, DisableFlagsInUseLine: true,
+		Annotations: map[string]string{topicAnnotation: t.names[0]},
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			meant := append(suggestCommands(c.Root(), t, args[0]), "conclave help "+t.names[0])
+			return BadArgument(fmt.Sprintf("%q is a help topic, not a command, and takes no arguments", name),
+				strings.Join(meant, ", "))
+		},
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.SetHelpFunc(func(*cobra.Command, []string) { e.showHelp(t.text()) })
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { // the flag may belong to the command that was meant
+		return cmp.Or(c.ValidateArgs(c.Flags().Args()), err)
+	})
+	return c
+}
+
+// suggestCommands returns the commands that "conclave TOPIC VERB" may have meant. If the topic is the plural of a group,
+// that is the group's command. Otherwise they are the commands of that name which the topic mentions, or else all of them.
+func suggestCommands(root *cobra.Command, t topic, verb string) []string {
+	var named, mentioned []string
+	text := strings.Join(strings.Fields(t.text()), " ")
+	for _, group := range append([]*cobra.Command{root}, root.Commands()...) {
+		if ending, is := strings.CutPrefix(t.names[0], group.Name()); is && (ending == "s" || ending == "es") {
+			return []string{cmp.Or(child(group, verb), group).CommandPath()}
+		}
+		if c := child(group, verb); c != nil && c.IsAvailableCommand() {
+			named = append(named, c.CommandPath())
+			if strings.Contains(text, c.CommandPath()) {
+				mentioned = append(mentioned, c.CommandPath())
+			}
+		}
+	}
+	if len(mentioned) > 0 {
+		named = mentioned
+	}
+	return named[:min(len(named), maxSuggestions)]
 }
 
 // maxSuggestions keeps the hint for a misspelt topic readable.
