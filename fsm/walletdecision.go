@@ -31,8 +31,7 @@ type decision struct {
 	routine  bool        // see Assessment
 	crowded  bool        // its spend has no room for another transfer
 
-	accepted   map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
-	confusable bool            // below WayOutLevel: its confirmation may be that of a payment from the wallet's own tokens
+	accepted map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
 
 	approval string // why the wallet's approvers must agree; empty: they need not
 	limits   []LimitUse

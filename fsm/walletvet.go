@@ -14,10 +14,6 @@ func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
 	}
 	c.Coins, c.Expires = Coins{}, 0
 	a := ws.Assess(c, op, by)
-	if a.decision.confusable {
-		a.Result = ws.state.Requires(WayOutLevel, "a confirmed transferFrom")
-		return a
-	}
 	if d := &a.decision; d.crowded && (op == OpSignRescue || c.Transfer.plainCancellation()) || d.uncounted() {
 		c.Consumes = apart(c)
 		a = ws.Assess(c, op, by)

@@ -173,14 +173,12 @@ func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) 
 		}
 		return d.forbid("%s to %s needs a withdrawal id, and the signature of the service in confirmed_by", l.Asset, to)
 	}
-	text := t.ConfirmationText(d.state.cluster.ID, d.Name, c.IssuedAt)
-	if d.level < WayOutLevel {
-		text, d.confusable = t.paymentsText(d.state.cluster.ID, d.Name, c.IssuedAt), t.Owner() != ""
-	}
+	text := t.ConfirmationTextAt(d.level, d.state.cluster.ID, d.Name, c.IssuedAt)
 	used, remembered := d.state.withdrawals.Get(inWallet(d.Name, t.Withdrawal))
 	switch issued := c.issued(); {
 	case !(warrant.Signature{Key: l.ConfirmedBy, Value: c.Signature}).Verifies([]byte(text)):
-		return d.forbid("the confirmation is not a signature by the service in confirmed_by over %s; conclave wallet check shows the text", what)
+		return d.forbid("the confirmation is not a signature by the service in confirmed_by over %s; conclave wallet check shows the text%s",
+			what, t.ownerHint(d.level))
 	case issued.After(d.state.now.Add(clockGrace)):
 		return d.forbid("the confirmation is dated %s, and the cluster's time is %s", stamp(issued), stamp(d.state.now))
 	case d.known != nil, remembered && !issued.IsZero() && used.Confirmed == issued: // it is bound to a nonce or to inputs already
@@ -194,6 +192,17 @@ func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) 
 	}
 	d.accepted[t.Withdrawal] = c.issued()
 	return nil
+}
+
+// ownerHint continues the refusal of a transferFrom's confirmation, whose text depends on the feature level.
+func (t *Transfer) ownerHint(level uint32) string {
+	switch {
+	case t.Owner() == "":
+		return ""
+	case level < WayOutLevel:
+		return fmt.Sprintf(`, which has no line "owner" below feature level %d`, WayOutLevel)
+	}
+	return fmt.Sprintf(`, which for a transferFrom has the line "owner %s" from feature level %d on`, t.Owner(), WayOutLevel)
 }
 
 // Confirmation is a second service's signature over Transfer.ConfirmationText.
@@ -222,6 +231,14 @@ func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int
 		text += fmt.Sprintf("memo %x\n", t.Memo)
 	}
 	return text
+}
+
+// ConfirmationTextAt is the text that a cluster at the given feature level verifies.
+func (t *Transfer) ConfirmationTextAt(level uint32, cluster string, wallet KeyName, issuedAt int64) string {
+	if level < WayOutLevel {
+		return t.paymentsText(cluster, wallet, issuedAt)
+	}
+	return t.ConfirmationText(cluster, wallet, issuedAt)
 }
 
 // paymentsText is the ConfirmationText of feature level 2, which does not say whose tokens are paid.

@@ -53,9 +53,6 @@ func TestAConfirmedTransferIsNoTransferFrom(t *testing.T) {
 	x := newExchange(t, rules)
 	own := confirmed(dollars(0, "1", shop, fsm.NoAllowance), "w1", x.clock)
 	foreign := taking(own, hot, cold)
-	if a := x.m.State().At(x.clock).Wallets().Vet(&foreign, fsm.OpSignTransfer, x.app.id); a.Result.Code != fsm.CodeUnsupported {
-		t.Errorf("at level 2 a node would propose it: %+v", a.Result)
-	}
 	x.raised().expect(foreign, fsm.CodeDenied, "not a signature")
 	if text := foreign.Transfer.ConfirmationText("c", "hot", 1); text != own.Transfer.ConfirmationText("c", "hot", 1)+"owner "+cold+"\n" {
 		t.Errorf("ledgers build this text themselves:\n%s", text)

@@ -239,7 +239,7 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 	}
 	e := Explanation{
 		Refusal: a.Result.Message, Approval: a.Approval, Words: a.Words(), Limits: a.Limits, Index: s.Applied(),
-		ConfirmationText: confirmationText(s.ClusterID(), &j.Command), Fee: a.Fee(), Expiration: j.Expiration, Warnings: j.warnings(),
+		ConfirmationText: confirmationText(s, &j.Command), Fee: a.Fee(), Expiration: j.Expiration, Warnings: j.warnings(),
 	}
 	if a.Approval == "" {
 		return e, nil

@@ -453,6 +453,13 @@ groups:
           summary: "lease-too-short: after the loss of the leader, the other sites stop using keys until they have elected another."
           description: "Run conclave level raise."
 
+      - alert: ConclaveConfirmationsAmbiguous
+        expr: max by (job) (conclave_alert{name="confirmations-ambiguous"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "confirmations-ambiguous: until the feature level is raised, a client can use a confirmation to pay from another owner's tokens."
+          description: "Run conclave help upgrade."
+
       - alert: ConclaveDatacenterMislabelled
         expr: max by (job) (conclave_alert{name="datacenter-mislabelled"}) == 1
         labels: {severity: warning}
