@@ -219,7 +219,7 @@ func New(cfg Config) (*Vault, error) {
 	v.AWS = awscreds.New(v.Control, secrets(awsSecrets), v.Members)
 	v.Access, v.Logins = access.New(v.Control), oidc.NewLogins(v.Control, secrets(providerSecrets))
 	v.SecurityKeys = factors.Party{Plane: v.Control, Secret: v.Members.Secret}
-	v.Issuers = issuer.New(v.Control, g)
+	v.Issuers = issuer.New(v.Control, g, v.Record)
 	v.Wallets = wallet.New(v.Control, g)
 	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
 	v.Misuse = misuse.New(v.Control)

@@ -30,10 +30,11 @@ func TestRevokingAnExpiredCertificateSucceeds(t *testing.T) {
 		NotAfter: fsm.TimeOf(time.Now().Add(-time.Hour)), Certificate: []byte("expired"),
 	}})
 	const body = `{"serial_number": "ab:cd"}`
-	for _, says := range []string{"already expired on", "nothing was revoked"} {
+	for _, says := range []string{"already expired on", "abcd has already expired"} {
 		w.expect(200, says, "owner", "PUT", "pki/servers/revoke", body)
 		w.expect(200, says, "user", "PUT", "pki/servers/revoke", body)
 		w.expect(403, "", "nobody", "PUT", "pki/servers/revoke", body)
+		w.expect(400, "no record of issuing", "owner", "PUT", "pki/root/revoke", body)
 		if _, err := w.admin.RevokeIssued(t.Context(), &vaultpb.RevokeIssuedRequest{Name: "pki/servers", Serial: "abcd"}); err == nil {
 			t.Error("Conclave's own API succeeds without being asked to")
 		}

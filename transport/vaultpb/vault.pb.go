@@ -24779,8 +24779,9 @@ type RevokeIssuedRequest struct {
 	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
 	// is accepted, and stays on the CRL until the CA's certificate expires.
 	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
-	// If the certificate has expired, or the cluster has no record of the serial number, succeed with a warning and revoke nothing. The
-	// reply then has no certificate. This needs the right to read the issuer, or to revoke.
+	// If the certificate has expired, succeed with a warning and revoke nothing. The same holds for an unknown serial number if the issuer
+	// was imported, or is older than the log's retention point. The reply then has no certificate. This needs the right to read the
+	// issuer, or to revoke.
 	IgnoreExpired bool `protobuf:"varint,40,opt,name=ignore_expired,json=ignoreExpired,proto3" json:"ignore_expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

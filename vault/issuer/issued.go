@@ -125,32 +125,24 @@ type Revocation struct {
 	Reason              string
 	// ImportedVersion, if not 0, issued the certificate with that serial number before it was imported. It then needs no record.
 	ImportedVersion fsm.Version
-	// IgnoreExpired answers with a warning instead of an error if the certificate has expired, or its serial number is unknown.
+	// IgnoreExpired answers with a warning instead of an error if the certificate has expired, or may have: see Keeper.forgotten.
 	IgnoreExpired bool
 }
 
-// errMoot makes settled ask the leader too: this node may not have heard of a new certificate yet.
-var errMoot = errors.New("there is nothing to revoke")
+// These errors make settled ask the leader too: this node may not have heard of a new certificate yet.
+var (
+	errExpired       = errors.New("the certificate has expired")
+	errUnknownSerial = errors.New("the state lacks the serial number")
+)
 
-// moot is the answer if a certificate has expired or was forgotten, which cannot be told from one that was never issued. lookup is the
-// error of target. The answer has a record only if the certificate was revoked before it expired.
-func (r Revocation) moot(i Issuer, target fsm.Issued, lookup error, now time.Time) (_ Certificate, is bool) {
-	answer := Certificate{Index: i.State.Applied()}
-	switch end := target.NotAfter.Time(); {
-	case lookup == nil && end.Before(now):
-		if had := i.State.Issuers().Issued(i.Key, target.Serial); had != nil && had.Revoked() {
-			answer.Issued = had
-			break
-		}
-		answer.Warning = fmt.Sprintf("certificate %s already expired on %s, so it was not added to the CRL",
-			target.Serial, end.Format(time.RFC3339))
-	case errors.Is(lookup, guard.ErrNotFound) && isSerial(hexSerial(r.Serial)):
-		answer.Warning = fmt.Sprintf("nothing was revoked: %s has no record of the serial number %.60q, and forgets certificates that have "+
-			"already expired. If this one is still valid, as after an import or a restore, revoke it by the certificate itself", i.Key, r.Serial)
-	default:
-		return answer, false
+// expired is the answer for a certificate that has expired. It has a record only if the certificate was revoked before that.
+func (i Issuer) expired(target fsm.Issued) Certificate {
+	if had := i.State.Issuers().Issued(i.Key, target.Serial); had != nil && had.Revoked() {
+		return Certificate{Index: i.State.Applied(), Issued: had}
 	}
-	return answer, true
+	warning := fmt.Sprintf("certificate %s already expired on %s, so it was not added to the CRL",
+		target.Serial, target.NotAfter.Time().Format(time.RFC3339))
+	return Certificate{Index: i.State.Applied(), Warning: warning}
 }
 
 // isSerial accepts what hexSerial makes of a positive number.
@@ -195,7 +187,6 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	var i Issuer
 	var target fsm.Issued
 	var denied error // the right to revoke those of others
-	var answer Certificate
 	policy.Note(ctx, fsm.ActionOf(fsm.RevokeIssued{}))
 	err := k.settled(ctx, r.Issuer, func(s *fsm.State) (err error) {
 		denied = policy.Authorize(s, c, fsm.ActionOf(fsm.RevokeIssued{}), s.OfKey(r.Issuer))
@@ -208,9 +199,11 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		entitled := denied == nil || own != nil && own.By == c.ID
 		// The holder of a forgotten certificate is forgotten too. Anyone who may read the issuer can list what is valid anyway.
 		if r.IgnoreExpired && found && (entitled || policy.Authorize(s, c, fsm.ReadKey, s.OfKey(r.Issuer)) == nil) {
-			var moot bool
-			if answer, moot = r.moot(i, target, err, k.now(ctx)); moot {
-				return errMoot
+			switch {
+			case err == nil && target.NotAfter.Time().Before(k.now(ctx)):
+				return errExpired
+			case errors.Is(err, guard.ErrNotFound) && isSerial(hexSerial(r.Serial)):
+				return errUnknownSerial
 			}
 		}
 		if !entitled {
@@ -218,9 +211,13 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		}
 		return err
 	})
-	if errors.Is(err, errMoot) {
-		return answer, nil
-	} else if err != nil {
+	switch {
+	case errors.Is(err, errExpired):
+		return i.expired(target), nil
+	case errors.Is(err, errUnknownSerial):
+		warning, err := k.forgotten(i, r.Serial)
+		return Certificate{Index: i.State.Applied(), Warning: warning}, err
+	case err != nil:
 		return Certificate{}, err
 	}
 	if end := target.NotAfter.Time(); end.Before(k.now(ctx)) {

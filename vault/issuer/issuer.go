@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -29,12 +30,13 @@ const backdate = time.Minute
 type Keeper struct {
 	plane  *control.Plane
 	guard  *guard.Guard
+	log    *record.Keeper
 	signed *signedAnswers
 }
 
 // New makes one.
-func New(plane *control.Plane, g *guard.Guard) *Keeper {
-	return &Keeper{plane: plane, guard: g, signed: newSignedAnswers()}
+func New(plane *control.Plane, g *guard.Guard, log *record.Keeper) *Keeper {
+	return &Keeper{plane: plane, guard: g, log: log, signed: newSignedAnswers()}
 }
 
 // format is what differs between the things that keys issue.
