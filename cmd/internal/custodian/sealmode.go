@@ -59,8 +59,8 @@ func (m sealModes) warning(nodes []fsm.RosterNode) string {
 	return ""
 }
 
-// acceptSealModes shows the modes of the nodes that are about to get a share, and asks before a node stores the master key. Without
-// a person to ask it only warns, because scripts unsealed such nodes before there was a question.
+// acceptSealModes shows the modes of the nodes that are about to get a share, and warns if one stores the master key.
+// It asks only on request, because a script can have a terminal too, and would wait for ever.
 func (t talk) acceptSealModes(ctx context.Context, modes sealModes, nodes []fsm.RosterNode) error {
 	t.say.sayf("seal mode: %s", modes.describe(nodes))
 	storing := modes.named(nodes, persistent)
@@ -69,7 +69,7 @@ func (t talk) acceptSealModes(ctx context.Context, modes sealModes, nodes []fsm.
 	}
 	t.say.sayf("Warning: seal: persistent stores the master key on %s. Such a node needs no custodians after a restart, and anyone who "+
 		"has its token and PIN has the master key.", storing)
-	if t.o.Script || t.o.Confirm == nil {
+	if !t.o.ConfirmPersistent {
 		return nil
 	}
 	if err := t.o.ask(ctx, fmt.Sprintf("Have the custodians agreed to store the master key on %s?", storing)); err != nil {

@@ -89,6 +89,8 @@ type Options struct {
 	NoWait bool
 	// Script: no person reads what is shown, and flags are the answers.
 	Script bool
+	// ConfirmPersistent asks before a share goes to a node that stores the master key.
+	ConfirmPersistent bool
 
 	guided guidance
 }

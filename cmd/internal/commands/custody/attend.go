@@ -17,11 +17,12 @@ import (
 
 // attendance is a custodian's side of a hosted ceremony.
 type attendance struct {
-	dir      string
-	words    string
-	script   bool // see Options
-	declared declarationFlags
-	phrase   passphraseFlags
+	dir   string
+	words string
+
+	confirmPersistent bool
+	declared          declarationFlags
+	phrase            passphraseFlags
 }
 
 func attendCommand(env Env) *cobra.Command {
@@ -48,7 +49,6 @@ func attendCommand(env Env) *cobra.Command {
 				return err
 			}
 			defer h.Wipe()
-			a.script = !interactive(cmd)
 			return a.takePart(cmd.Context(), env, v, h)
 		},
 	}
@@ -56,6 +56,7 @@ func attendCommand(env Env) *cobra.Command {
 	registerWords(cmd, &a.words)
 	a.declared.register(cmd)
 	a.phrase.register(cmd)
+	confirmPersistentFlag(cmd, &a.confirmPersistent)
 	return cmd
 }
 
@@ -110,7 +111,8 @@ func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitatio
 	}
 	ctx, cancel := context.WithTimeout(ctx, unsealTime)
 	defer cancel()
-	report, err := custodian.Unseal(ctx, api, holders, custodian.Options{Confirm: confirm(env), Script: a.script}, say)
+	o := custodian.Options{Confirm: confirm(env), ConfirmPersistent: a.confirmPersistent}
+	report, err := custodian.Unseal(ctx, api, holders, o, say)
 	if err == nil {
 		err = report.LeftOut(nil)
 	}

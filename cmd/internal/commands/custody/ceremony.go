@@ -201,6 +201,7 @@ func UnsealCommand(env Env) *cobra.Command {
 
 func unsealCommand(env Env) *cobra.Command {
 	var f memberFlags
+	var confirmPersistent bool
 	cmd := &cobra.Command{
 		Use:   "unseal --identity FILE…",
 		Short: "Unseal the cluster: give your share to every node",
@@ -209,8 +210,8 @@ func unsealCommand(env Env) *cobra.Command {
 			"shares as the threshold.\n\n" +
 			"Before the share is sent, more than half of the roster's nodes must confirm who belongs to the cluster now, so that no old or " +
 			"stolen machine gets it. If fewer answer, you are asked whether the others are really down.\n\n" +
-			"The command shows each node's seal mode first. At a terminal, it asks before it gives a share to a node with seal: " +
-			"persistent, which stores the master key. With --batch or a passphrase flag, it only warns.\n\n" +
+			"The command shows each node's seal mode first, and warns of a node with seal: " +
+			"persistent, which stores the master key. With --confirm-persistent, it asks before it continues.\n\n" +
 			"Exit code 6: a node got no share, because it does not answer or is not in the roster; the message says what to do. Nodes that " +
 			"you name with --without do not count.",
 		Args: cobra.NoArgs,
@@ -235,8 +236,7 @@ func unsealCommand(env Env) *cobra.Command {
 			}
 			custodian.ExplainSilence(ctx, conn, progress(env))
 			o := f.options(env)
-			// A caller who supplies the passphrase expects no prompt, even at a terminal.
-			o.Script = !interactive(cmd) || f.phrase.file != "" || f.phrase.fd != noDescriptor
+			o.ConfirmPersistent = confirmPersistent
 			report, err := custodian.Unseal(ctx, vaultpb.NewCeremoniesClient(conn), holders, o, progress(env))
 			if report == nil || len(report.Nodes) == 0 {
 				return err
@@ -247,6 +247,7 @@ func unsealCommand(env Env) *cobra.Command {
 			return report.LeftOut(f.without)
 		},
 	}
+	confirmPersistentFlag(cmd, &confirmPersistent)
 	f.register(cmd)
 	return cmd
 }

@@ -84,6 +84,12 @@ func confirm(env Env) func(context.Context, string) error {
 	}
 }
 
+// confirmPersistentFlag gives a command that unseals the flag for custodian.Options.ConfirmPersistent.
+func confirmPersistentFlag(cmd *cobra.Command, on *bool) {
+	cmd.Flags().BoolVar(on, "confirm-persistent", false,
+		"ask before you unseal a node with seal: persistent, and fail if nobody can answer")
+}
+
 // interactive reports whether a person can answer: scripts have their input somewhere else.
 func interactive(cmd *cobra.Command) bool {
 	f, ok := cmd.InOrStdin().(*os.File)

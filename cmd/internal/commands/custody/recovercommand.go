@@ -35,6 +35,7 @@ type recoverFlags struct {
 
 func recoverCommand(env Env) *cobra.Command {
 	var f recoverFlags
+	var confirmPersistent bool
 	cmd := &cobra.Command{
 		Use:   "recover REQUEST --identity FILE",
 		Short: "Take part in a recovery: answer, unseal, appoint the administrator and admit the new nodes",
@@ -54,7 +55,9 @@ func recoverCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Options = custodian.Options{Confirm: confirm(env), Keys: f.keys, Script: !interactive(cmd)}
+			r.Options = custodian.Options{
+				Confirm: confirm(env), Keys: f.keys, Script: !interactive(cmd), ConfirmPersistent: confirmPersistent,
+			}
 			r.Interrupted = terminal.ErrInterrupted
 			h, err := f.identity.Open(env)
 			if err != nil {
@@ -74,6 +77,7 @@ func recoverCommand(env Env) *cobra.Command {
 	cmd.Flags().StringArrayVar(&f.keys, "key", nil,
 		"words or `fingerprint` of a new node, or of a key that the administrator generated (repeatable) (prompts if omitted)")
 	registerKnowledge(cmd, &f.known)
+	confirmPersistentFlag(cmd, &confirmPersistent)
 	return cmd
 }
 

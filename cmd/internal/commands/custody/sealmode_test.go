@@ -59,24 +59,24 @@ func (s *screen) shows(t *testing.T, texts ...string) {
 	}
 }
 
-func TestACustodianIsAskedBeforeANodeStoresTheMaster(t *testing.T) {
+func TestACustodianIsAskedAboutAStoredMasterOnlyOnRequest(t *testing.T) {
 	c, p := withPersistent(t, true)
 	s := &screen{answer: errors.New("no")}
-	if _, err := custodian.Unseal(within(t), c.api, p.holders, s.options(), s.say); !errors.Is(err, s.answer) || len(c.given) > 0 {
+	asking := s.options()
+	asking.ConfirmPersistent = true
+	if _, err := custodian.Unseal(within(t), c.api, p.holders, asking, s.say); !errors.Is(err, s.answer) || len(c.given) > 0 {
 		t.Errorf("after a no: %v, shares for %q", err, c.given)
 	}
 	s.shows(t, "seal mode: ceremony (n1, n2), persistent (n3)", storesOnN3, "agreed to store the master key on n3?")
 
 	s.Reset()
-	script := s.options()
-	script.Script = true
-	if _, err := custodian.Unseal(within(t), c.api, p.holders[:1], script, s.say); err != nil {
-		t.Errorf("a script: %v", err)
+	if _, err := custodian.Unseal(within(t), c.api, p.holders[:1], s.options(), s.say); err != nil {
+		t.Errorf("a script with a terminal: %v", err)
 	}
 	s.shows(t, storesOnN3)
 
 	s.answer = nil
-	if _, err := custodian.Unseal(within(t), c.api, p.holders[1:], s.options(), nil); err != nil || !c.Node("n3").Seal.Holds() {
+	if _, err := custodian.Unseal(within(t), c.api, p.holders[1:], asking, nil); err != nil || !c.Node("n3").Seal.Holds() {
 		t.Errorf("after a yes, n3 is sealed: %v", err)
 	}
 }
