@@ -166,7 +166,7 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 func steer(ts *testscript.TestScript, neg bool, args []string) {
 	c := ts.Value(clusterKey{}).(*testCluster)
 	moves := map[string]func(fsm.NodeID){"down": c.Down, "freeze": c.Freeze, "up": c.Up, "join": func(id fsm.NodeID) { c.Join(id) }}
-	waits := map[string]func(){"certified": c.Certified, "enrol": c.Enrol}
+	waits := map[string]func(){"certified": c.Certified, "enrol": c.Enrol, "unseal": c.Unseal}
 	switch {
 	case !neg && len(args) == 2 && moves[args[0]] != nil:
 		moves[args[0]](fsm.NodeID(args[1]))

@@ -64,6 +64,8 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 			return none(err)
 		}
 		issue = authority.IssueClient
+	} else if holder == c.ID && q.Role == fsm.RoleUser && r.Subject.CommonName == pki.ChainedName(q.Name) {
+		issue = pki.NewInterimClient
 	}
 	cert, err := issue(pki.ID{Cluster: s.ClusterID(), Role: string(q.Role), Name: q.Name}, r.PublicKey, g.Serial(), q.Life, begin)
 	if err != nil {

@@ -22,10 +22,24 @@ const maxCommonName = 64
 func (a *Authority) IssueClient(
 	id ID, key crypto.PublicKey, serial [16]byte, life time.Duration, now time.Time,
 ) (*x509.Certificate, error) {
-	t, name := newTemplate(serial, now, life), chainedPrefix+id.Name
+	t := newTemplate(serial, now, life)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	t.Subject.CommonName = name[:min(len(name), maxCommonName)]
+	t.Subject.CommonName = ChainedName(id.Name)
 	return sign(t, id, key, a.Certificate, a.Key)
+}
+
+// NewInterimClient is NewClient with the common name that IssueClient gives. It renews a chained certificate while the
+// authority cannot sign, and its name tells the next renewal to ask for the signature again.
+func NewInterimClient(id ID, key crypto.PublicKey, serial [16]byte, life time.Duration, now time.Time) (*x509.Certificate, error) {
+	t := newTemplate(serial, now, life)
+	t.Subject.CommonName = ChainedName(id.Name)
+	return signUnchained(t, id, key)
+}
+
+// ChainedName is the common name in a user's chained certificate.
+func ChainedName(user string) string {
+	name := chainedPrefix + user
+	return name[:min(len(name), maxCommonName)]
 }
 
 // Chained reports whether a certificate has the form that IssueClient gives it. It verifies nothing.

@@ -134,11 +134,14 @@ func (a *Authority) IssueNode(id ID, key crypto.PublicKey, hosts []string, now t
 // NewClient makes the certificate by which a client shows its key. TLS wants a signature on it, but nobody's counts: the cluster has recorded the key. So it is
 // made by a key that is forgotten at once. The caller chooses the serial, so that a repeated request gets the same one.
 func NewClient(id ID, key crypto.PublicKey, serial [16]byte, life time.Duration, now time.Time) (*x509.Certificate, error) {
+	return signUnchained(newTemplate(serial, now, life), id, key)
+}
+
+func signUnchained(t *x509.Certificate, id ID, key crypto.PublicKey) (*x509.Certificate, error) {
 	forgotten, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	t := newTemplate(serial, now, life)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	return sign(t, id, key, &x509.Certificate{Subject: pkix.Name{CommonName: "nobody: the cluster knows the key"}}, forgotten)
 }

@@ -305,13 +305,20 @@ func tellOthers(e *cli.Env, cmd *cobra.Command, c *client.Client, made *vaultpb.
 func SignInto(
 	cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files Files,
 ) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
+	return signNamed(cmd, c, req, files, "")
+}
+
+// signNamed is SignInto with a common name in the certificate request.
+func signNamed(
+	cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files Files, commonName string,
+) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 	none := func(err error) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 		return nil, tls.Certificate{}, err
 	}
 	if err := cli.NotWritten(files.Certificate, wholefile.Vacant(files.Certificate)); err != nil {
 		return none(err)
 	}
-	csr, key, err := newKeyFile(cmd.Context(), files.Key, "") // who the holder is, is the cluster's word and stands in the certificate's URI
+	csr, key, err := newKeyFile(cmd.Context(), files.Key, commonName) // the cluster decides who the holder is
 	if err != nil {
 		return none(err)
 	}

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,7 +17,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/filelock"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -41,7 +44,8 @@ then do the new files replace those in CONCLAVE_CERT and CONCLAVE_KEY (or --cert
 instead.
 
 If the cluster's CA has changed, its certificate (CONCLAVE_CACERT) is also replaced, even if your own certificate is not due for
-renewal. A KMIP client's certificate, which that CA has signed, is then renewed too.
+renewal. A KMIP client's certificate, which that CA has signed, is then renewed too. A sealed cluster renews it only when
+it is due, and without the CA's signature, which the first run after the unseal restores.
 
 The old certificate stays valid until it expires, so programs that have loaded it keep working. --revoke-old revokes it immediately.
 A token that is bound to the old key does not work with the new one.
@@ -86,17 +90,21 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 	if err != nil {
 		return cli.BadArgument("there is no certificate to renew", "export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
-	if r.within != nil && time.Until(old.NotAfter) > r.within.AsDuration() {
-		ca, err := presentCA(cmd, cfg)
-		if err != nil {
+	due := r.within == nil || time.Until(old.NotAfter) <= r.within.AsDuration()
+	var ca *x509.Certificate
+	keep := func() error {
+		refreshCA(e, CertificatePEM(ca.Raw))
+		return e.Print(cli.Object{
+			{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
+			{Name: "not_after", Value: old.NotAfter.UTC()},
+		})
+	}
+	if !due {
+		if ca, err = presentCA(cmd, cfg); err != nil {
 			return err
 		}
 		if !pki.Chained(old) || old.CheckSignatureFrom(ca) == nil { // else it would not verify against the file beside it
-			refreshCA(e, CertificatePEM(ca.Raw))
-			return e.Print(cli.Object{
-				{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
-				{Name: "not_after", Value: old.NotAfter.UTC()},
-			})
+			return keep()
 		}
 	}
 	id, err := pki.ParseID(old)
@@ -128,8 +136,25 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 			return err
 		}
 	}
-	req := &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: r.ttl, Chained: pki.Chained(old)} // no name: the caller's own
-	reply, pair, err := renewInto(cmd, cfg, files, req)
+	request := func(chained bool) *vaultpb.IssueCertificateRequest { // no name: the caller's own
+		return &vaultpb.IssueCertificateRequest{RequestId: e.Flags.RequestID, Ttl: r.ttl, Chained: chained}
+	}
+	reply, pair, err := renewInto(cmd, cfg, files, request(pki.Chained(old)), "")
+	if pki.Chained(old) && kind.Of(err) == kind.Sealed {
+		const unsigned = "warning: the cluster is sealed, so its CA has not signed the certificate; the cluster accepts it, " +
+			"but a product that verifies its own certificate may not: run this command again after the unseal"
+		if !due { // another certificate without the signature would be no better
+			e.Say(unsigned)
+			return keep()
+		}
+		if cmp.Or(r.ttl.AsDuration(), warrant.LifeOf(old.NotBefore, old.NotAfter)) > pki.MaxClientLife {
+			return err // only the CA issues such a long one
+		}
+		// The common name asks for pki.NewInterimClient.
+		if reply, pair, err = renewInto(cmd, cfg, files, request(false), pki.ChainedName(id.Name)); err == nil {
+			e.Say(unsigned)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -177,12 +202,12 @@ func refreshCA(e *cli.Env, text []byte) {
 
 // renewInto makes a key and its certificate in new files, and tries them. What does not work is removed.
 func renewInto(
-	cmd *cobra.Command, cfg client.Config, files Files, req *vaultpb.IssueCertificateRequest,
+	cmd *cobra.Command, cfg client.Config, files Files, req *vaultpb.IssueCertificateRequest, commonName string,
 ) (*vaultpb.IssueCertificateReply, tls.Certificate, error) {
 	var reply *vaultpb.IssueCertificateReply
 	var pair tls.Certificate
 	err := with(cfg, cfg.Certificate, func(c *client.Client) (err error) {
-		reply, pair, err = SignInto(cmd, c, req, files)
+		reply, pair, err = signNamed(cmd, c, req, files, commonName)
 		return err
 	})
 	if err != nil {
