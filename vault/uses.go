@@ -3,6 +3,7 @@ package vault
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -100,6 +101,7 @@ func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (
 		q := q
 		q.From, q.End = at.next, at.end
 		p, err := control.Ask[usage.Page](ctx, u.plane, n.ID, kindUses, q)
+		p.Entries = slices.DeleteFunc(p.Entries, func(e usage.Entry) bool { return !f.PassesVersion(&e) }) // release 0.4 ignores it
 		return stretch{n.ID, p, err}
 	})
 	logs = slices.DeleteFunc(logs, func(l stretch) bool { return l.node == "" })
@@ -128,7 +130,8 @@ func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (
 func formerNodes(s *fsm.State, f UseFilter) (left []Unanswered) {
 	for _, n := range s.Cluster().Former {
 		if (f.Node == "" || f.Node == n.ID) && n.LeftAt.Time().After(f.Since) {
-			left = append(left, Unanswered{n.ID, fmt.Errorf("it left the cluster on %s, and its usage log is only on its own disk", n.LeftAt.Time().UTC().Format(time.RFC3339))})
+			gap := UseGap{Gap: usage.Gap{Cause: usage.GapRemoved, To: n.LeftAt.Time()}}
+			left = append(left, Unanswered{n.ID, errors.New(gap.Reason())})
 		}
 	}
 	return left
@@ -245,7 +248,14 @@ func CheckUseFilter(f UseFilter) error {
 func (u *Uses) Log() *usage.Log { return u.usage }
 
 func (u *Uses) answerPeers() {
-	control.HandleClient(u.plane, kindUses, func(_ context.Context, q usage.Query) (usage.Page, error) { return u.local(q) })
+	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usesQuestion) (usesAnswer, error) {
+		if q.Lookup != nil {
+			found, err := u.usage.Lookup(ctx, *q.Lookup)
+			return usesAnswer{Found: &found}, err
+		}
+		page, err := u.local(q.Query)
+		return usesAnswer{Page: page}, err
+	})
 }
 
 // local reads this node's own usage log.

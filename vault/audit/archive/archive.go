@@ -370,7 +370,7 @@ func (a *Archiver) dropUses(ctx context.Context) (more bool, err error) {
 		if err := a.confirmUses(ctx, c); err != nil {
 			return false, err
 		}
-		if err := a.cfg.Usage.Drop(c); err != nil {
+		if err := a.cfg.Usage.Drop(ctx, c); err != nil {
 			return false, err
 		}
 		if total -= c.Size; c.End > below {

@@ -25,5 +25,13 @@
 //   - A torn end (a crash) is cut off at the next start, and the start's own record says how much. A log that is damaged elsewhere in its
 //     last segment does not open.
 //
-// Run writes; it is the only goroutine. The lock is never held while the disk works.
+// The summary is an index of the log: who used each version, and where the records of a time or a key are. It is derived, so it is
+// rebuilt if it is damaged, and none of its errors is final. What it cannot know, it reports as a Gap.
+//
+//	fold.go, tally.go   count records in memory, in lines and periods
+//	index.go            catches up with the log, and saves
+//	store.go, pages.go  the file, and its checks
+//	lookup.go, seek.go  answer questions
+//
+// Run writes the log, and owns one more goroutine for the summary. The log's lock is never held while the disk works.
 package usage

@@ -13,6 +13,7 @@ type Filter struct {
 	Outcomes  []Outcome // only these
 	Until     time.Time // only before then
 	Reads     bool      // reads, and nothing else
+	Version   uint32    // only of this version; 0: of all
 }
 
 // ParseOutcome is the inverse of Outcome.String.
@@ -27,24 +28,37 @@ func ParseOutcome(name string) (Outcome, bool) {
 
 // wants passes every note of missing records in the time that is asked for: they may have been of any key and anybody.
 func (q Query) wants(e Entry) bool {
-	from := e.Time // since when the record tells of something
 	switch e.Kind {
 	case KindUse, KindDoor, KindRead:
 		if !q.chooses(e) {
 			return false
 		}
-		if !e.Since.IsZero() {
-			from = e.Since
-		}
-	case KindGap:
-		from = from.Add(-alarmEvery - FlushEvery)
-	case KindLost:
-		from = e.Since
-	case KindCrash:
+	case KindGap, KindLost, KindCrash:
 	default:
 		return false
 	}
-	return !e.Time.Before(q.Since) && (q.Until.IsZero() || from.Before(q.Until))
+	return !e.Time.Before(q.Since) && (q.Until.IsZero() || e.from().Before(q.Until))
+}
+
+// from is the beginning of the time that a record tells of.
+func (e *Entry) from() time.Time {
+	switch {
+	case e.Kind == KindGap:
+		return e.Time.Add(-alarmEvery - FlushEvery)
+	case !e.Since.IsZero():
+		return e.Since
+	}
+	return e.Time
+}
+
+// ofAnyKey reports whether the record stands for uses whose keys are not known. See maxSummaries.
+func (e *Entry) ofAnyKey() bool {
+	return e.Kind == KindGap || e.Kind == KindLost || e.Kind == KindCrash || (e.Count != 0 && e.KeyID == "")
+}
+
+// PassesVersion reports whether a record may concern the filter's version.
+func (f Filter) PassesVersion(e *Entry) bool {
+	return f.Version == 0 || f.Version == e.Version || e.ofAnyKey()
 }
 
 func (q Query) chooses(e Entry) bool {
@@ -52,9 +66,8 @@ func (q Query) chooses(e Entry) bool {
 	named := func(a string) bool {
 		return a == e.Action || strings.HasSuffix(a, ".") && strings.HasPrefix(e.Action, a)
 	}
-	anyKey := e.Count != 0 && e.KeyID == "" // see maxSummaries
-	return (read == q.Reads || read && len(q.Actions) > 0) &&
-		(q.KeyID == "" || anyKey || q.KeyID == e.KeyID || q.KeyName != "" && q.KeyName == e.KeyID) &&
+	return (read == q.Reads || read && len(q.Actions) > 0) && q.PassesVersion(&e) &&
+		(q.KeyID == "" || e.ofAnyKey() || q.KeyID == e.KeyID || q.KeyName != "" && q.KeyName == e.KeyID) &&
 		(q.Principal == "" || q.Principal == e.Principal || strings.HasSuffix(e.Principal, "/"+q.Principal)) &&
 		(len(q.Actions) == 0 || slices.ContainsFunc(q.Actions, named)) &&
 		(len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, e.Outcome))

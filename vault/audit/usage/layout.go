@@ -18,7 +18,7 @@ func (l *Layout) Walk(dir string, visit func(Entry) error) (Summary, error) {
 
 // ReadDir is the package's ReadDir for a log in this layout.
 func (l *Layout) ReadDir(dir string, q Query, durable uint64) (Page, error) {
-	return readDir(dir, l, nil, q, durable)
+	return readDir(dir, l, nil, nil, q, durable)
 }
 
 func (w *walker) magic() string {

@@ -62,7 +62,7 @@ type Config struct {
 	SegmentBytes int64
 	// Disk gives of its reserve when it is full, and says when uses must stay out of the log because others need the rest; nil: there is none.
 	Disk *space.Disk
-	// Sync makes a file durable; nil: (*os.File).Sync.
+	// Sync makes a file durable; nil: (*os.File).Sync. Tests set it, and the summary is then not synced.
 	Sync func(*os.File) error
 }
 
@@ -93,6 +93,8 @@ func newBatch(buf []byte, first uint64) *batch {
 type Log struct {
 	cfg  Config
 	kick chan struct{} // the disk is wanted now
+
+	index *index
 
 	mu      sync.Mutex
 	pending *batch
@@ -214,6 +216,7 @@ func (l *Log) append(e *Entry, durable bool) (*batch, error) {
 		return nil, fmt.Errorf("%w: it has reached its limit of %d MiB; move the oldest files in %s to an archive, or raise usage_log.max_mib", ErrFull, l.cfg.MaxBytes>>20, l.cfg.Dir)
 	case l.full && !durable:
 		l.missing += e.Uses() + e.Missing // a count of refusals or of repeated reads stands for them all
+		l.index.note(e, e.Uses()+e.Missing)
 		return nil, nil
 	}
 	share, single := l.shareOf(e), durable || e.Single
@@ -255,12 +258,7 @@ func (l *Log) add(encode func([]byte) []byte) {
 	l.quiet = l.next
 }
 
-func (l *Log) wake() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
-}
+func (l *Log) wake() { signal(l.kick) }
 
 // doneOf is what closes when a record is durable; nil if it is.
 func (l *Log) doneOf(sequence uint64) <-chan struct{} {

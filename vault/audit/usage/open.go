@@ -19,7 +19,8 @@ func Open(cfg Config) (*Log, error) {
 	if cfg.SegmentBytes == 0 {
 		cfg.SegmentBytes = defaultSegmentBytes
 	}
-	if cfg.Sync == nil {
+	ownSync := cfg.Sync != nil
+	if !ownSync {
 		cfg.Sync = (*os.File).Sync
 	}
 	if err := cfg.validate(); err != nil {
@@ -34,6 +35,7 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	l.index = newIndex(l, ownSync)
 	l.readers, l.durableHash = l.newReaders(), l.head
 	if l.total, err = sizeOf(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("usage log: %w", err)
@@ -180,4 +182,7 @@ func endOf(path string) (*segment.Hash, uint64, error) {
 }
 
 // Close ends a log that Run does not write any more. Nothing is flushed.
-func (l *Log) Close() error { return l.close(nil) }
+func (l *Log) Close() error {
+	l.index.close()
+	return l.close(nil)
+}

@@ -48,7 +48,7 @@ func (l *Log) Read(q Query) (p Page, err error) {
 	l.mu.Lock()
 	durable, missing := l.durable, l.missing
 	l.mu.Unlock()
-	if p, err = ReadDir(l.cfg.Dir, l.cfg.Key, q, durable); p.Done {
+	if p, err = readDir(l.cfg.Dir, nil, l.cfg.Key, l.index, q, durable); p.Done {
 		p.Missing = missing
 	}
 	return p, err
@@ -56,10 +56,10 @@ func (l *Log) Read(q Query) (p Page, err error) {
 
 // ReadDir is Read for the records below a number, such as the Next that Walk found. It needs no Log.
 func ReadDir(dir string, key *datakey.Key, q Query, durable uint64) (Page, error) {
-	return readDir(dir, nil, key, q, durable)
+	return readDir(dir, nil, key, nil, q, durable)
 }
 
-func readDir(dir string, former *Layout, key *datakey.Key, q Query, durable uint64) (p Page, err error) {
+func readDir(dir string, former *Layout, key *datakey.Key, x *index, q Query, durable uint64) (p Page, err error) {
 	paths, err := segment.List(dir)
 	if err != nil {
 		return Page{}, err
@@ -72,12 +72,13 @@ func readDir(dir string, former *Layout, key *datakey.Key, q Query, durable uint
 		return Page{}, err
 	}
 	for range pageSegments {
+		p.skip(x, &q)
 		path, next := segmentOf(paths, p.Next)
 		if path == "" || p.Next >= durable {
 			p.Done = true
 			return p, nil
 		}
-		if err := p.collect(path, former, key, q, durable); err != nil || len(p.Entries) == q.Limit {
+		if err := p.collect(path, former, key, x, q, durable); err != nil || len(p.Entries) == q.Limit {
 			return p, err
 		}
 		if next == "" || p.Next >= durable {
@@ -93,6 +94,13 @@ func readDir(dir string, former *Layout, key *datakey.Key, q Query, durable uint
 		}
 	}
 	return p, nil
+}
+
+// skip passes over the records that the index rules out. See index.seek for boot.
+func (p *Page) skip(x *index, q *Query) (boot string) {
+	to, boot := x.seek(q, p.Next)
+	p.Next = max(p.Next, min(to, p.End))
+	return boot
 }
 
 // begin notes when the first record was written.
@@ -127,7 +135,7 @@ func segmentOf(paths []string, number uint64) (path, next string) {
 }
 
 // collect takes what is wanted of one file.
-func (p *Page) collect(path string, former *Layout, key *datakey.Key, q Query, durable uint64) error {
+func (p *Page) collect(path string, former *Layout, key *datakey.Key, x *index, q Query, durable uint64) error {
 	w := walker{path: path, former: former, key: key, visit: func(e Entry) error {
 		switch {
 		case e.Sequence >= durable || len(p.Entries) == q.Limit:
@@ -144,6 +152,11 @@ func (p *Page) collect(path string, former *Layout, key *datakey.Key, q Query, d
 		}
 		return nil
 	}}
+	w.skip = func(at uint64) (uint64, string) {
+		p.Next = max(p.Next, at)
+		boot := p.skip(x, &q)
+		return p.Next, boot
+	}
 	_, err := w.file()
 	if errors.Is(err, errStop) {
 		return nil

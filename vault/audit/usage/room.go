@@ -56,7 +56,10 @@ func (l *Log) Closed() ([]Closed, error) {
 }
 
 // Drop removes the oldest file, durably, so that no crash leaves a hole in the middle. The caller has made sure that it is kept elsewhere.
-func (l *Log) Drop(c Closed) error {
+func (l *Log) Drop(ctx context.Context, c Closed) error {
+	if l.index.keep(ctx, c.End); ctx.Err() != nil {
+		return ctx.Err()
+	}
 	l.room.reading.Lock()
 	err := os.Remove(c.Path)
 	l.room.reading.Unlock()

@@ -69,7 +69,7 @@ func TestFullInFollowsThePace(t *testing.T) {
 		if (before - want).Abs() > want/20 {
 			t.Errorf("full in %s, want %s", before, want)
 		}
-		if err := l.Drop(closed[0]); err != nil {
+		if err := l.Drop(t.Context(), closed[0]); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

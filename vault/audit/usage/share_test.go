@@ -33,7 +33,7 @@ func short(t *testing.T, dir string) (l *running, makeRoom func()) {
 	l.AllowCounts(true)
 	settleDown()
 	return l, func() {
-		if err := l.Drop(usage.Closed{Path: ballast}); err != nil {
+		if err := l.Drop(t.Context(), usage.Closed{Path: ballast}); err != nil {
 			t.Fatal(err)
 		}
 		settleDown()

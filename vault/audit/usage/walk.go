@@ -121,6 +121,8 @@ type walker struct {
 	visit   func(Entry) error
 	head    segment.Hash
 	boot    string
+	// skip returns the next record that is wanted, and the process that wrote the one before. Without a process, nothing is skipped.
+	skip func(at uint64) (to uint64, boot string)
 }
 
 func (w *walker) damage(number uint64, reason string) error {
@@ -140,6 +142,11 @@ func (w *walker) file() (*segment.File, error) {
 		return f, w.damage(min(w.follows, f.First), fmt.Sprintf("the next file begins with record %d, and %d should follow", f.First, w.follows))
 	}
 	for at := f.First; at < f.End(); {
+		if at, err = w.jump(f, at); err != nil {
+			return f, w.readError(err)
+		} else if at == f.End() {
+			break
+		}
 		recs, err := f.Read(at, readStep, readStepBytes)
 		if err != nil {
 			return f, w.readError(err)
@@ -155,6 +162,26 @@ func (w *walker) file() (*segment.File, error) {
 		return f, w.readError(f.Damage)
 	}
 	return f, nil
+}
+
+// jump returns the record with which the walk continues, and takes up the chain there.
+func (w *walker) jump(f *segment.File, at uint64) (uint64, error) {
+	if w.skip == nil {
+		return at, nil
+	}
+	to, boot := w.skip(at)
+	if to == at || boot == "" {
+		return at, nil
+	}
+	if to >= f.End() {
+		return f.End(), nil
+	}
+	before, err := f.Read(to-1, 1, readStepBytes)
+	if err != nil {
+		return at, err
+	}
+	w.head, w.boot = before[0].Hash, boot
+	return to, nil
 }
 
 func (w *walker) readError(err error) error {

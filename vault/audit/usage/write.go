@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
@@ -16,6 +17,14 @@ import (
 
 // Run writes until ctx ends, and once more then. An error is one of the disk, and final.
 func (l *Log) Run(ctx context.Context) error {
+	indexing, stop := context.WithCancel(ctx)
+	var indexer sync.WaitGroup
+	indexer.Go(func() { l.index.run(indexing) })
+	defer func() {
+		stop()
+		indexer.Wait()
+		l.index.finish(context.WithoutCancel(ctx))
+	}()
 	tick := time.NewTicker(FlushEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -142,8 +151,9 @@ func (l *Log) flush() error {
 	}
 	l.durable, l.durableHash = b.first+uint64(len(sizes)), l.head
 	l.spare = b.buf
-	close(b.done)
 	l.mu.Unlock()
+	l.index.written(b, l.head) // first, or a lookup that waits for the batch would read it from the disk
+	close(b.done)
 	return l.settleMark()
 }
 

@@ -1,0 +1,203 @@
+package usage
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// answerLines ends an answer before its next key, and bounds the lines of one key. Twice as many fit into a message between nodes.
+	answerLines = 6000
+	// lookupReads bounds how much of the log a lookup reads for a summary that is behind: some tenths of a second.
+	lookupReads = 32
+)
+
+// Lookup asks the summary about keys.
+type Lookup struct {
+	KeyIDs []string
+	Since  time.Time // lines, periods and gaps that ended earlier are left out
+	// TotalsOf is the name of the only key, to get its Totals in place of its Lines.
+	TotalsOf string
+}
+
+// Line counts the uses of a version from one source.
+type Line struct {
+	Of     Version
+	Source Source
+	All    Tally
+	// Recent counts the periods that reach Lookup.Since. The first of them may have begun earlier, which Recent.First shows.
+	Recent Tally
+}
+
+// Total counts the uses of a key in one period. Refused includes what was withheld.
+type Total struct {
+	Outcome Outcome
+	Tally
+}
+
+// Found is the summary's answer.
+type Found struct {
+	Keys    int // how many of the keys it covers; ask again for the rest
+	Lines   []Line
+	Totals  []Total
+	Gaps    []Gap
+	Began   time.Time // when the log began; zero if a gap covers that
+	Records uint64    // at most so many records of the log are from Lookup.Since on
+}
+
+// Lookup answers from the summary, which includes every use that was recorded before the call, or else has a gap.
+func (l *Log) Lookup(ctx context.Context, q Lookup) (found Found, err error) {
+	if err := l.drain(ctx); err != nil {
+		return found, err
+	}
+	end := l.Durable()
+	err = l.index.step(ctx, func() (err error) { found, err = l.index.lookup(q, end); return err })
+	if err != nil && ctx.Err() == nil { // run logs the cause
+		return Found{Keys: len(q.KeyIDs), Gaps: []Gap{{Cause: GapIndexing, To: l.Now()}}}, nil
+	}
+	return found, err
+}
+
+// drain returns when all uses so far are on the disk.
+func (l *Log) drain(ctx context.Context) error {
+	l.mu.Lock()
+	l.addSummaries(0)
+	done := l.writing
+	if len(l.pending.buf) > 0 {
+		done = l.pending.done
+		l.wake()
+	}
+	l.mu.Unlock()
+	return l.await(ctx, done)
+}
+
+func (x *index) lookup(q Lookup, end uint64) (Found, error) {
+	for range lookupReads {
+		if next, cells := x.position(); next >= end || cells >= maxCells {
+			break
+		}
+		if err := x.readLog(); err != nil {
+			return Found{}, err
+		}
+	}
+	found, now := x.coverage(q.Since, end), x.log.Now()
+	ids := q.KeyIDs
+	if q.TotalsOf != "" {
+		ids = append(slices.Clip(ids), "") // see folded.count
+	}
+	unmerged := x.unmerged(ids)
+	for _, id := range ids {
+		if len(found.Lines) >= answerLines {
+			break
+		}
+		found.Keys = min(found.Keys+1, len(q.KeyIDs))
+		all := maps.Clone(unmerged[id])
+		if err := x.store.read(id, all); err != nil {
+			return Found{}, err
+		}
+		if q.TotalsOf != "" {
+			found.Totals = append(found.Totals, all.totals(q, now)...)
+			continue
+		}
+		lines := all.lines(q.Since, now, MaxLines)
+		if len(lines) > answerLines {
+			lines = all.lines(q.Since, now, answerLines/len(all))
+		}
+		found.Lines = append(found.Lines, lines...)
+	}
+	return found, nil
+}
+
+// coverage says what the summary lacks of the uses since a time, if the log has the records below end.
+func (x *index) coverage(since time.Time, end uint64) Found {
+	now := x.log.Now()
+	x.log.mu.Lock()
+	x.mu.Lock()
+	p, unseen := x.progress, x.log.missing > x.unlogged
+	records := end
+	if i := slices.IndexFunc(x.spans, func(s span) bool { return !time.Unix(0, s.Latest).Before(since) }); i >= 0 {
+		records -= min(end, x.spans[i].First)
+	}
+	x.mu.Unlock()
+	x.log.mu.Unlock()
+	gaps := slices.Clone(p.Gaps)
+	if p.Hole {
+		gaps = withGap(gaps, GapMissing, p.Last, now)
+	}
+	if unseen {
+		gaps = withGap(gaps, GapFull, now.Add(-alarmEvery-FlushEvery), now)
+	}
+	if at := x.store.state.Evicted; !at.IsZero() {
+		gaps = append(gaps, Gap{Cause: GapEvicted, To: at})
+	}
+	gaps = slices.DeleteFunc(gaps, func(g Gap) bool { return g.To.Before(since) })
+	if p.Head.Next < end {
+		gaps = withGap(gaps, GapIndexing, p.Last, now)
+	}
+	return Found{Gaps: gaps, Began: p.Began, Records: records}
+}
+
+// unmerged returns, for each of the keys, the uses that its stored histories do not have yet.
+func (x *index) unmerged(ids []string) map[string]histories {
+	byKey := make(map[string]histories, len(ids))
+	for _, id := range ids {
+		byKey[id] = histories{}
+	}
+	for _, c := range x.store.queue {
+		for _, h := range c.changes {
+			if all := byKey[h.Of.KeyID]; all != nil {
+				all[h.Of] = append(all[h.Of], h.Lines...)
+			}
+		}
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for c, p := range x.cells {
+		if all := byKey[c.of.KeyID]; all != nil {
+			all.addCell(c, *p)
+		}
+	}
+	return byKey
+}
+
+func (h histories) lines(since, now time.Time, limit int) (out []Line) {
+	for of, lines := range h {
+		version := history{Lines: lines}
+		version.compact(now, limit)
+		for _, l := range version.Lines {
+			sum := Line{Of: of, Source: l.Source}
+			for _, p := range l.Periods {
+				uses := p.tally()
+				if sum.All.Add(uses); !uses.Last.Before(since) {
+					sum.Recent.Add(uses)
+				}
+			}
+			if sum.Recent.Count > 0 && l.Source.Outcome != Refused {
+				out = append(out, sum)
+			}
+		}
+	}
+	return out
+}
+
+func (h histories) totals(q Lookup, now time.Time) (out []Total) {
+	var sum history
+	for of, lines := range h {
+		for _, l := range lines {
+			if l.Source.Outcome != Public && (of.KeyID != "" || l.Source.Principal == q.TotalsOf) {
+				sum.Lines = append(sum.Lines, line{Source: Source{Outcome: l.Source.Outcome}, Periods: l.Periods})
+			}
+		}
+	}
+	sum.join(now)
+	for _, l := range sum.Lines {
+		for _, p := range l.Periods {
+			if uses := p.tally(); !uses.Last.Before(q.Since) {
+				out = append(out, Total{l.Source.Outcome, uses})
+			}
+		}
+	}
+	return out
+}

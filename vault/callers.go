@@ -1,0 +1,249 @@
+package vault
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/control"
+)
+
+// lookupKeys bounds the keys in one question to a node.
+const lookupKeys = 1000
+
+// UseRecord is what the nodes' usage summaries say about some keys.
+type UseRecord struct {
+	Gaps []UseGap
+
+	since    time.Time
+	versions map[usage.Version]VersionUse
+}
+
+// Of returns the recorded uses of a version; the zero value if there are none.
+func (r UseRecord) Of(key fsm.KeyID, v fsm.Version) VersionUse {
+	return r.versions[usage.Version{KeyID: string(key), Version: uint32(v)}]
+}
+
+// CompleteSince returns the time after which the record has only brief gaps. It is not before the time that was asked about.
+func (r UseRecord) CompleteSince() time.Time {
+	since := r.since
+	for _, g := range r.Gaps {
+		if !g.Brief() && g.To.After(since) {
+			since = g.To
+		}
+	}
+	return since
+}
+
+// VersionUse says who got results from a version. Refusals, withheld results and inputs that did not verify are not among them.
+type VersionUse struct {
+	Callers  []Caller    // the latest first
+	Overflow usage.Tally // the uses by callers beyond usage.MaxLines
+}
+
+// Last returns the time of the last use; zero if none is recorded.
+func (v VersionUse) Last() time.Time {
+	all := v.Overflow
+	for _, c := range v.Callers {
+		all.Add(c.Tally)
+	}
+	return all.Last
+}
+
+// Caller counts one identity's uses of one operation, on all nodes and at all times.
+type Caller struct {
+	Who    fsm.Actor
+	Action fsm.Action
+	From   netip.Addr // of the last use. Tang has no login, so there each address is a caller, and Who is a node
+	usage.Tally
+}
+
+// UseGap is a time in which a node may have served uses that an answer lacks.
+type UseGap struct {
+	Node fsm.NodeID // empty: any node
+	usage.Gap
+	Err error // of usage.GapUnreachable
+}
+
+// Reason describes the gap. "It" is the node.
+func (g UseGap) Reason() string {
+	to := g.To.UTC().Format(time.RFC3339)
+	during := "before " + to
+	if !g.From.IsZero() {
+		during = "from " + g.From.UTC().Format(time.RFC3339) + " to " + to
+	}
+	switch g.Cause {
+	case usage.GapUnreachable:
+		return cmp.Or(g.Err, control.ErrUnavailable).Error()
+	case usage.GapRemoved:
+		return "it left the cluster on " + to + ", and its usage log is only on its own disk"
+	case usage.GapRestored:
+		return "the cluster was restored on " + to + ", and a backup has no usage logs"
+	case usage.GapTruncated:
+		return "its usage log was truncated or rewritten " + during
+	case usage.GapMissing:
+		return "its records " + during + " were moved away or damaged before they were summarised; see your archive"
+	case usage.GapFull:
+		return "some uses " + during + " were not recorded, because its usage log or its disk was full"
+	case usage.GapCrash:
+		return "it was killed, crashed or lost power before " + to + ", and may have lost the uses of its last moments"
+	case usage.GapIndexing:
+		return "its usage summary does not have the uses " + during + " yet; if that lasts, see the node's log"
+	case usage.GapEvicted:
+		return "its usage summary is full, and has dropped versions that were last used " + during + "; raise usage_log.max_mib"
+	}
+	return fmt.Sprintf("uses %s may be missing (%s)", during, g.Cause)
+}
+
+// Callers asks all nodes who has used the versions of some keys. It leaves out the callers and gaps that ended before since.
+// It authorises nobody. It does not fail either: a node that does not answer is a gap.
+func (u *Uses) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) UseRecord {
+	var q usage.Lookup // of all times, or a caller's count would lack its earlier nodes and addresses
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(keys))) {
+		q.KeyIDs = append(q.KeyIDs, string(id))
+	}
+	s := u.plane.State()
+	nodes := u.lookup(ctx, s, q)
+	r := UseRecord{Gaps: u.gaps(s, nodes, since), since: since, versions: callersOf(nodes, since)}
+	if created := s.Cluster().CreatedAt.Time(); created.After(since) {
+		r.since = created
+	}
+	return r
+}
+
+func callersOf(nodes []nodeSummary, since time.Time) map[usage.Version]VersionUse {
+	type identity struct {
+		of          usage.Version
+		who, action string
+	}
+	versions, callers := map[usage.Version]VersionUse{}, map[identity]Caller{}
+	for _, n := range nodes {
+		for _, l := range n.Lines {
+			id, action := identity{l.Of, l.Source.Principal, l.Source.Action}, fsm.Action(l.Source.Action)
+			if action.ServesTang() {
+				id.who = l.Source.Host
+			}
+			switch {
+			case l.Source.Outcome == usage.NotVerified:
+			case id.who != "":
+				c := callers[id]
+				if l.All.Last.After(c.Last) {
+					c.Who, c.Action, c.From = fsm.Actor(l.Source.Principal), action, hostOf(l.Source)
+				}
+				c.Add(l.All)
+				callers[id] = c
+			case !l.All.Last.Before(since):
+				v := versions[l.Of]
+				v.Overflow.Add(l.All)
+				versions[l.Of] = v
+			}
+		}
+	}
+	for id, c := range callers {
+		if v := versions[id.of]; !c.Last.Before(since) {
+			v.Callers = append(v.Callers, c)
+			versions[id.of] = v
+		}
+	}
+	for _, v := range versions {
+		slices.SortFunc(v.Callers, func(a, b Caller) int {
+			return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Action, b.Action), a.From.Compare(b.From))
+		})
+	}
+	return versions
+}
+
+func hostOf(s usage.Source) netip.Addr {
+	host, _ := netip.ParseAddr(s.Host) // the zero address if there is none
+	return host.Unmap().WithZone("")
+}
+
+// usesQuestion and usesAnswer are the messages of kindUses. A release without a summary ignores Lookup, and answers without Found.
+type (
+	usesQuestion struct {
+		usage.Query
+		Lookup *usage.Lookup `cbor:",omitempty"`
+	}
+	usesAnswer struct {
+		usage.Page
+		Found *usage.Found `cbor:",omitempty"`
+	}
+)
+
+var errNoSummary = errors.New("it runs a release that keeps no usage summary; upgrade it, or see: conclave usage list")
+
+// nodeSummary is one node's answer to a lookup.
+type nodeSummary struct {
+	node fsm.Node
+	usage.Found
+	err error
+}
+
+// lookup asks the summaries of all nodes but the witnesses, which never use a key.
+func (u *Uses) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
+	all := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary { // each part has its own timeout
+		sum := nodeSummary{node: n}
+		for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
+			sum.err = u.lookupMore(ctx, &sum, q)
+		}
+		return sum
+	})
+	return slices.DeleteFunc(all, func(n nodeSummary) bool { return n.node.Witness })
+}
+
+// lookupMore adds a node's answer about the next keys.
+func (u *Uses) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup) error {
+	ctx, cancel := context.WithTimeout(ctx, u.plane.AskTimeout())
+	defer cancel()
+	q.KeyIDs = q.KeyIDs[sum.Keys:min(len(q.KeyIDs), sum.Keys+lookupKeys)]
+	a, err := control.Ask[usesAnswer](ctx, u.plane, sum.node.ID, kindUses, usesQuestion{usage.Query{From: math.MaxUint64}, &q})
+	if err != nil {
+		return err
+	}
+	if a.Found == nil {
+		return errNoSummary
+	}
+	for _, g := range sum.Gaps { // one that has closed meanwhile still concerns the earlier keys
+		if !slices.ContainsFunc(a.Found.Gaps, func(now usage.Gap) bool { return now.Cause == g.Cause && !now.From.After(g.From) }) {
+			a.Found.Gaps = append(a.Found.Gaps, g)
+		}
+	}
+	a.Found.Keys, a.Found.Lines = sum.Keys+max(1, min(a.Found.Keys, len(q.KeyIDs))), append(sum.Lines, a.Found.Lines...)
+	sum.Found = *a.Found
+	return nil
+}
+
+// gaps lists what the nodes' answers do not cover since a time.
+func (u *Uses) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []UseGap) {
+	until := func(node fsm.NodeID, cause usage.Cause, to fsm.Time) {
+		if !to.IsZero() && !to.Time().Before(since) {
+			all = append(all, UseGap{Node: node, Gap: usage.Gap{Cause: cause, To: to.Time()}})
+		}
+	}
+	for _, n := range nodes {
+		if n.err != nil {
+			all = append(all, UseGap{n.node.ID, usage.Gap{Cause: usage.GapUnreachable, To: u.plane.Now()}, n.err})
+		}
+		for _, g := range n.Gaps {
+			if g.Cause == usage.GapIndexing || !g.To.Before(since) {
+				all = append(all, UseGap{Node: n.node.ID, Gap: g})
+			}
+		}
+		if n.Began.After(n.node.JoinedAt.Time().Add(joinTime)) {
+			until(n.node.ID, usage.GapMissing, fsm.TimeOf(n.Began))
+		}
+		until(n.node.ID, usage.GapTruncated, n.node.Anchor.BrokenAt)
+	}
+	for _, n := range s.Cluster().Former {
+		until(n.ID, usage.GapRemoved, n.LeftAt)
+	}
+	until("", usage.GapRestored, s.Cluster().Unaccounted)
+	return all
+}
