@@ -284,7 +284,8 @@ func (cr *Crypto) VerifyMAC(ctx context.Context, c policy.Principal, name fsm.Ke
 	if err := limited(data, "message"); err != nil {
 		return Output{}, false, err
 	}
-	return cr.eachVersion(ctx, guard.Request{Caller: c, Op: fsm.OpVerifyMAC, Name: name, Version: n, Reason: reason}, func(req guard.Request) (guard.Selected, error) {
+	req := guard.Request{Caller: c, Op: fsm.OpVerifyMAC, Name: name, Version: n, Reason: reason, Input: &guard.Input{}, Trial: true}
+	return cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
 		return cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, _ guard.Selected) error { return k.VerifyMAC(ctx, data, mac) })
 	})
 }
@@ -306,7 +307,10 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 			return s, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
 		tried[s.Version.Version] = s.Version.PublicKey
-		return s, hsm.Verify(alg, in, s.Version.PublicKey, signature)
+		if err = hsm.Verify(alg, in, s.Version.PublicKey, signature); err == nil {
+			cr.guard.CountPublic(ctx, c, fsm.OpVerify, s)
+		}
+		return s, err
 	})
 	if err == nil && !ok {
 		if scheme := otherScheme(alg, in, tried, signature); scheme != "" {
@@ -351,7 +355,7 @@ func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify ver
 			policy.NoteKey(ctx, out.Key, out.Version)
 		}
 	}()
-	out, ok, err = cr.tryVersions(req, verify)
+	out, ok, err = cr.searchVersions(ctx, req, verify)
 	if ok || err != nil {
 		return out, ok, err
 	}
@@ -362,6 +366,27 @@ func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify ver
 }
 
 type verifier func(guard.Request) (guard.Selected, error)
+
+// searchVersions is tryVersions. If trials find no version, it records and charges that answer once, under the newest that was tried.
+func (cr *Crypto) searchVersions(ctx context.Context, req guard.Request, verify verifier) (Output, bool, error) {
+	var missed guard.Request
+	out, ok, err := cr.tryVersions(req, func(req guard.Request) (guard.Selected, error) {
+		s, err := verify(req)
+		if !missed.Trial && errors.Is(err, hsm.ErrVerify) {
+			missed = req
+		}
+		return s, err
+	})
+	if ok || !missed.Trial {
+		return out, ok, err
+	}
+	missed.Trial = false
+	mismatch := func(context.Context, guard.Key, guard.Selected) error { return hsm.ErrVerify }
+	if _, withheld := cr.guard.Use(ctx, missed, mismatch); !errors.Is(withheld, hsm.ErrVerify) {
+		return Output{}, false, withheld
+	}
+	return out, false, err
+}
 
 // tryVersions: a version whose state forbids it counts only if no other verifies. That one was not tried is said, because it may be the one.
 func (cr *Crypto) tryVersions(req guard.Request, verify verifier) (Output, bool, error) {

@@ -48,6 +48,7 @@ func (cr *Crypto) encryptPublic(ctx context.Context, c policy.Principal, name fs
 	if err != nil {
 		return Output{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
+	cr.guard.CountPublic(ctx, c, fsm.OpEncryptPublic, s)
 	return finish(Output{Bytes: out}, s, nil)
 }
 
@@ -68,6 +69,7 @@ func (cr *Crypto) decryptPrivate(ctx context.Context, c policy.Principal, name f
 	var plaintext []byte
 	failed := map[fsm.Version]bool{} // eachVersion comes again after catching up, for what is new then
 	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Version: in.Version, Reason: in.Reason, Bytes: uint64(len(in.Bytes)), Input: in.input()}
+	req.Trial = true
 	out, ok, err := cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
 		if failed[req.Version] || len(failed) == maxPrivateTries {
 			return guard.Selected{}, hsm.ErrVerify
@@ -151,6 +153,7 @@ func (cr *Crypto) Encapsulate(ctx context.Context, c policy.Principal, name fsm.
 	if err != nil {
 		return Encapsulated{}, err
 	}
+	cr.guard.CountPublic(ctx, c, fsm.OpEncapsulate, s)
 	out, err := finish(Output{Bytes: ciphertext}, s, nil)
 	return Encapsulated{SharedKey: shared, Output: out}, err
 }

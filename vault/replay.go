@@ -1,11 +1,9 @@
 package vault
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -33,6 +31,8 @@ type Replayed struct {
 	Unanswered []Unanswered
 	Next       string // empty: there is no more
 	Index      uint64
+	// CountedSince is set if the counts include uses from before the time that was asked for, back to this one.
+	CountedSince time.Time
 }
 
 // UseLine counts uses that differ only in their time.
@@ -81,6 +81,19 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 		}
 	}
 	policy.Note(ctx, fsm.ReadUses)
+	fromLogs := func() (Replayed, error) { return u.replayLogs(ctx, f, token, now, then, sees) }
+	if f.Summary && cmd == nil && token == "" {
+		return u.sumUp(ctx, f, fromLogs)
+	}
+	replayed, err := fromLogs()
+	replayed.Needs = out.Needs
+	return replayed, err
+}
+
+// replayLogs reads the next pages of the logs. then is the state after the change; nil if there is none.
+func (u *Uses) replayLogs(
+	ctx context.Context, f UseFilter, token string, now, then *fsm.State, sees func(fsm.Resource) bool,
+) (out Replayed, _ error) {
 	f.Outcomes = []usage.Outcome{usage.Done, usage.NotVerified}
 	lines, used := map[UseKind]UseLine{}, map[*fsm.Grant]bool{}
 	for range replayPages {
@@ -104,7 +117,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 	for g := range used {
 		out.Grants = append(out.Grants, g.ID())
 	}
-	out.Lines = slices.SortedFunc(maps.Values(lines), func(a, b UseLine) int { return cmp.Compare(b.Count, a.Count) })
+	out.Lines = byFrequency(lines)
 	out.Next, out.Index = token, now.Applied()
 	return out, nil
 }

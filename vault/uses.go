@@ -34,6 +34,8 @@ type UseFilter struct {
 	Node  fsm.NodeID  // whose usage log; empty: every node's
 	Key   fsm.KeyName // empty: of every key
 	Since time.Time
+	// Summary asks for the totals of Key from the nodes' summaries. While a node has none, the logs answer as they do without it.
+	Summary bool
 	usage.Filter
 }
 
@@ -69,6 +71,9 @@ type stretch struct {
 func (u *Uses) List(ctx context.Context, c policy.Principal, f UseFilter, token string, limit int) (UsePage, error) {
 	if err := u.plane.Authorize(ctx, c, fsm.ReadUses, fsm.Resource{}); err != nil {
 		return UsePage{}, err
+	}
+	if f.Summary && token == "" {
+		return u.totals(ctx, f, limit)
 	}
 	return u.list(ctx, f, token, limit)
 }
@@ -222,6 +227,9 @@ func (u *Uses) query(f UseFilter, limit int) (usage.Query, error) {
 		if !found {
 			return q, fmt.Errorf("%w: there is no key %q", guard.ErrNotFound, f.Key)
 		}
+		if f.Version != 0 && !k.Destroyed() && fsm.Version(f.Version) > k.Versions[len(k.Versions)-1].Version {
+			return q, fmt.Errorf("%w: key %q has no version %d", guard.ErrNotFound, f.Key, f.Version)
+		}
 		q.KeyID = string(k.ID)
 	}
 	return q, nil
@@ -231,6 +239,9 @@ func (u *Uses) query(f UseFilter, limit int) (usage.Query, error) {
 func CheckUseFilter(f UseFilter) error {
 	if len(f.Actions) > control.MaxFilter || len(f.Outcomes) > control.MaxFilter {
 		return fmt.Errorf("%w: %d actions and %d results, at most %d of each", control.ErrInvalid, len(f.Actions), len(f.Outcomes), control.MaxFilter)
+	}
+	if f.Version != 0 && f.Key == "" {
+		return fmt.Errorf("%w: a version needs the name of its key", control.ErrInvalid)
 	}
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
 		return fmt.Errorf("%w: since is not before until, so there is nothing between them", control.ErrInvalid)

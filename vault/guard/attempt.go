@@ -20,8 +20,8 @@ func (g *Guard) attempt(ctx context.Context, req Request, do func(context.Contex
 			return Selected{}, err
 		}
 		used, err := do(ctx, first.selected())
-		if err != nil || isDead(used) {
-			c.refund() // the HSM did nothing
+		if err != nil || isDead(used) || req.misses(used) {
+			c.refund() // the HSM did nothing that counts
 		}
 		if err != nil {
 			return Selected{}, err

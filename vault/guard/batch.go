@@ -69,7 +69,7 @@ func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge,
 	if b == nil || !first.remembered || first.sel.approval || first.sel.exception || !g.cfg.Uses.Counts() {
 		return false
 	}
-	key := groupKey{first.decision, c.limit, outcomeOf(used)}
+	key := groupKey{first.decision, c.limit, req.outcome(used)}
 	if key.outcome == 0 {
 		return false
 	}
@@ -113,6 +113,9 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 		c.refund()
 		b.Pause()
 		return false, nil
+	}
+	if req.misses(used) {
+		c.refund()
 	}
 	if used == nil && b.last.groupKey == (groupKey{first.decision, c.limit, usage.Done}) {
 		b.last.add(b.Item, req.Bytes)

@@ -130,6 +130,9 @@ type Request struct {
 	// PartOf is the action that the caller asked for, if this is a step of it: the right is that one's.
 	PartOf fsm.Action
 	Rules  uint64 // the revision of the wallet's rules that allow the use; 0 for other keys
+	// Trial marks a step of a search for the version that an input was made with. If the input does not verify, the step is neither
+	// recorded nor charged. A search that finds no version must end with a use that is no trial.
+	Trial bool
 
 	count uint64 // of the uses of a Batch that it stands for; 0: it is one use
 }

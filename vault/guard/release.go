@@ -78,19 +78,30 @@ func (g *Guard) entry(ctx context.Context, req Request, first verdict, used erro
 	e := g.blank(ctx, req, first.state)
 	e.KeyID, e.Version, e.Reason = string(first.sel.Key.ID), uint32(first.sel.Version.Version), usage.CallOf(ctx).Reason(req.Reason)
 	e.Key, e.Class = string(first.sel.Key.Name), first.sel.Key.Class
-	e.Outcome, e.Count = outcomeOf(used), req.count
+	e.Outcome, e.Count = req.outcome(used), req.count
 	e.Single = req.Op == fsm.OpFetch // the client keeps the secret, so a count would not say enough
 	return e
 }
 
-func outcomeOf(used error) usage.Outcome {
+// misses reports whether the request is a trial of the wrong version.
+func (r *Request) misses(used error) bool { return r.Trial && errors.Is(used, hsm.ErrVerify) }
+
+func (r *Request) outcome(used error) usage.Outcome {
 	switch {
 	case used == nil:
 		return usage.Done
-	case errors.Is(used, hsm.ErrVerify): // an answer, too
+	case errors.Is(used, hsm.ErrVerify) && !r.Trial: // an answer, too
 		return usage.NotVerified
 	}
 	return 0
+}
+
+// CountPublic notes in the usage summary that a caller got a result from the public key of a version that Inspect has selected.
+func (g *Guard) CountPublic(ctx context.Context, caller policy.Principal, op fsm.Action, sel Selected) {
+	g.cfg.Uses.CountPublic(usage.Entry{
+		Time: g.cfg.Uses.Now(), KeyID: string(sel.Key.ID), Version: uint32(sel.Version.Version), Action: string(op),
+		Principal: string(caller.ID), Address: usage.CallOf(ctx).Address,
+	})
 }
 
 // blank is a record of who asks for what, and from where.

@@ -208,7 +208,7 @@ func Open(path, magic string) (*File, error) {
 	}
 	defer file.Close()
 	f := New(path, magic, first)
-	r := bufio.NewReaderSize(file, 1<<20)
+	r := bufio.NewReaderSize(file, 64<<10)
 	header := make([]byte, f.Size)
 	switch _, err := io.ReadFull(r, header); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):

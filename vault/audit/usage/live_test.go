@@ -22,6 +22,8 @@ func TestTheNewestFileIsPutBack(t *testing.T) {
 			for run := range 2 { // the second goes on in the file of the first
 				l := open(t, config(dir))
 				l.settle(2 * run)
+				_, err := l.Lookup(t.Context(), usage.Lookup{}) // or the summary's file could appear while its folder is removed
+				noError(t, err)
 				if err := take(filepath.Join(dir, segment.Name(0, 0))); err != nil {
 					t.Fatal(err)
 				}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 )
@@ -115,6 +116,9 @@ func openStore(path string, key *datakey.Key, maxBytes int64, noSync bool) (s *s
 			Timeout: time.Nanosecond, PageSize: pageBytes, NoSync: noSync, NoGrowSync: noSync, FreelistType: bbolt.FreelistMapType,
 			OpenFile: func(string, int, os.FileMode) (*os.File, error) { return s.file, nil },
 		})
+		if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrVersionMismatch) {
+			err = fmt.Errorf("%w: %w", errDamaged, err)
+		}
 		if err != nil {
 			return err
 		}
