@@ -142,7 +142,7 @@ func (v KeyVersion) afterDate(kind DueKind, index uint64, now Time) KeyVersion {
 		v.State, v.ActivatedAt = StateActive, now
 		v.Dates = v.Dates.without(func(d *Dates) { d.ActivateAt = 0 })
 	case DueDeactivate:
-		v.State, v.Reason = StateDeactivated, "end of the period"
+		v.State, v.Reason = StateDeactivated, periodEnded
 		v.Dates = v.Dates.without(func(d *Dates) { d.DeactivateAt = 0 })
 	case DueProcessingEnd:
 		v.Dates = v.Dates.with(func(d *Dates) { d.ProcessingEndedAt = now })

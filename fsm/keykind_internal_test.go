@@ -130,3 +130,28 @@ func TestAKindDecidesAboutDatesAndExports(t *testing.T) {
 		}
 	}
 }
+
+func TestAControlIsEitherScheduledOrSaidToBeSkipped(t *testing.T) {
+	class, s := &Class{Name: "c", RotateEvery: time.Hour, OriginatorPeriod: time.Hour, RecipientPeriod: time.Hour}, newState()
+	s.classes.Set("c", class)
+	for kind := range KeyKinds() {
+		for _, algorithm := range []string{"aes-256-gcm", "hmac-sha256", "ecdsa-p256"} {
+			k, times := keyOfKind(kind), map[string]int{}
+			k.Algorithm, k.Versions[0].Imported = algorithm, true
+			if !s.Schedule().Calendar(k).NextRotation.IsZero() {
+				times["rotate_every"]++
+			}
+			for _, l := range s.Schedule().Losses(k, 1) {
+				times[l.Kind.control()]++
+			}
+			for _, c := range k.SkippedControls(class) {
+				if c.Why != "" {
+					times[c.Control]++
+				}
+			}
+			if times["rotate_every"] != 1 || times["originator_period"] != 1 || times["recipient_period"] != 1 {
+				t.Errorf("%s, %s: %v", kind.Name, algorithm, times)
+			}
+		}
+	}
+}

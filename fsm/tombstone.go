@@ -15,9 +15,10 @@ import (
 type tombstones struct {
 	records sorted[KeyName, string]
 	sum     *lazySum // of the records
+	latest  Time     // when the newest of their destructions was complete
 }
 
-func (t tombstones) copy() tombstones { return tombstones{t.records.copy(), t.sum} }
+func (t tombstones) copy() tombstones { return tombstones{t.records.copy(), t.sum, t.latest} }
 
 // add takes a key's name and id from the record, in which they stand, so that they take no room of their own.
 func (t *tombstones) add(k *Key, record string) (_ KeyID, _ KeyName, twice bool) {
@@ -25,6 +26,9 @@ func (t *tombstones) add(k *Key, record string) (_ KeyID, _ KeyName, twice bool)
 	name := KeyName(part(string(k.Name)))
 	_, twice = t.records.Load(name, record)
 	t.sum = new(lazySum)
+	for _, v := range k.Versions {
+		t.latest = max(t.latest, v.destruction().DoneAt)
+	}
 	return KeyID(part(string(k.ID))), name, twice
 }
 
@@ -47,7 +51,7 @@ func unearthed(record string) *Key {
 var tombstoneTable = kind{
 	number: tombstoneKind,
 	row:    reflect.TypeFor[Key](),
-	init:   func(s *State) { s.tombstones = tombstones{newSorted[KeyName, string](), new(lazySum)} },
+	init:   func(s *State) { s.tombstones = tombstones{newSorted[KeyName, string](), new(lazySum), 0} },
 	copy:   func(from, to *State) { to.tombstones = from.tombstones.copy() },
 	scan: func(s *State, yield func(any) bool) {
 		s.tombstones.records.Scan(func(_ KeyName, record string) bool { return yield(cbor.RawMessage(record)) })

@@ -140,7 +140,7 @@ func (s accessServer) WhoCan(ctx context.Context, r *vaultpb.WhoCanRequest) (*va
 	return as(ctx, func(c policy.Principal) (*vaultpb.WhoCanReply, error) {
 		all, index, err := s.vault.Access.WhoCan(ctx, c, r.GetAction(), r.GetPath())
 		return &vaultpb.WhoCanReply{Index: index, Items: each(all, func(h access.Holder) *vaultpb.Holder {
-			return &vaultpb.Holder{Who: string(h.Who), May: h.May, Through: h.Through, Why: h.Why}
+			return &vaultpb.Holder{Who: string(h.Who), May: h.May, Through: h.Through, Why: h.Why, Orphaned: h.Orphaned}
 		})}, err
 	})
 }

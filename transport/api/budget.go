@@ -50,6 +50,9 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	}
 	addObject(pb, &k, s.vault.Objects.Now())
 	addObjectStanding(pb.GetObject(), now, &k, s.vault.Objects.Now())
+	pb.SkippedControls = each(k.SkippedControls(now.Classes().Record(k.Class)), func(c fsm.SkippedControl) *vaultpb.SkippedControl {
+		return &vaultpb.SkippedControl{Control: c.Control, Why: c.Why}
+	})
 	cluster := now.Cluster()
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }

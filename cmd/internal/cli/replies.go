@@ -108,6 +108,11 @@ var copyTable = Layout{
 	ColumnsOf("version", "exported_at", "cloud", "destination", "recipient_sha256"),
 }
 
+var (
+	skippedColumns = []Column{As("its class skips", "control"), At("why")}
+	skippedTable   = Layout{skippedColumns, skippedColumns}
+)
+
 // placeOfCopy is the cloud's identifier, or else the recipient's key. It returns any as every Column does.
 func placeOfCopy(o Object) any {
 	return cmp.Or(TextOf(o.Get("destination")), "sha256:"+TextOf(o.Get("recipient_sha256")))
@@ -173,7 +178,7 @@ func tables(answer any) map[string]Layout {
 		}
 		return all
 	case *vaultpb.KeyReply:
-		return map[string]Layout{"versions": versionTable, "copies": copyTable}
+		return map[string]Layout{"versions": versionTable, "copies": copyTable, "skipped_controls": skippedTable}
 	case *vaultpb.IssuerReply:
 		return map[string]Layout{"certificates": authorityTable, "templates": templateTable}
 	case *vaultpb.StatusReply:

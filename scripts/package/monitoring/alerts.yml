@@ -418,6 +418,20 @@ groups:
           summary: "host-certificate-ending: Amazon's KMS and other HTTPS clients will refuse the node."
           description: "Run conclave help aws-xks."
 
+      - alert: ConclaveDecryptionEnding
+        expr: max by (job) (conclave_alert{name="decryption-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "decryption-ending: data that is not re-encrypted by then can be decrypted only by exception."
+          description: "Run conclave key dependants --ending-within 30d."
+
+      - alert: ConclaveDecryptionEnded
+        expr: max by (job) (conclave_alert{name="decryption-ended"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "decryption-ended: data that was not re-encrypted can be decrypted only by exception."
+          description: "Run conclave key dependants --ending-within 30d."
+
       - alert: ConclaveRestartNeedsCustodians
         expr: conclave_alert{name="restart-needs-custodians"} == 1
         labels: {severity: warning}
@@ -509,12 +523,33 @@ groups:
           summary: "backup-never: without a backup, the keys are lost with the cluster."
           description: "Run conclave help backup."
 
+      - alert: ConclaveVersionsEnding
+        expr: max by (job) (conclave_alert{name="versions-ending"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "versions-ending: a caller who names such a version to sign or encrypt will be refused."
+          description: "Run conclave key dependants --ending-within 30d."
+
+      - alert: ConclaveVersionsEnded
+        expr: max by (job) (conclave_alert{name="versions-ended"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "versions-ended: they no longer sign or encrypt."
+          description: "Run conclave key dependants --ending-within 30d."
+
       - alert: ConclaveDestructionComing
         expr: max by (job) (conclave_alert{name="destruction-coming"}) == 1
         labels: {severity: notice}
         annotations:
           summary: "destruction-coming: a destruction can be cancelled only until its date."
-          description: "Run conclave key list --due-within 30d."
+          description: "Run conclave key dependants --ending-within 30d."
+
+      - alert: ConclaveDestructionDone
+        expr: max by (job) (conclave_alert{name="destruction-done"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "destruction-done: the cluster can no longer decrypt what they protected."
+          description: "Run conclave key dependants --ending-within 30d."
 
       - alert: ConclaveKeyCompromised
         expr: max by (job) (conclave_alert{name="key-compromised"}) == 1

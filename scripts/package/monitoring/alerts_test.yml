@@ -347,6 +347,11 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="roster-outdated"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="backup-never"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-coming"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="decryption-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="decryption-ended"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="versions-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="versions-ended"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-done"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="key-compromised"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="administrator-renewal-due"}', values: 1+0x5}
@@ -375,6 +380,11 @@ tests:
           - {labels: '{alertname="ConclaveRosterOutdated"}', value: 1}
           - {labels: '{alertname="ConclaveBackupNever"}', value: 1}
           - {labels: '{alertname="ConclaveDestructionComing"}', value: 1}
+          - {labels: '{alertname="ConclaveDecryptionEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveDecryptionEnded"}', value: 1}
+          - {labels: '{alertname="ConclaveVersionsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveVersionsEnded"}', value: 1}
+          - {labels: '{alertname="ConclaveDestructionDone"}', value: 1}
           - {labels: '{alertname="ConclaveKeyCompromised"}', value: 1}
           - {labels: '{alertname="ConclaveNodeDrained"}', value: 1}
           - {labels: '{alertname="ConclaveAdministratorRenewalDue"}', value: 1}

@@ -127,7 +127,7 @@ func TestEachRule(t *testing.T) {
 	now, n1 := time.Now(), c.Node("n1")
 	for _, k := range []vault.NewKey{
 		{Name: "ends", DeactivateAt: now.Add(40 * day)},
-		{Name: "is-rotated-first", DeactivateAt: now.Add(20 * day), RotateEvery: 2 * day},
+		{Name: "rotates", RotateEvery: 2 * day},
 	} {
 		k.Algorithm = hsm.Ed25519
 		if _, _, err := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), k); err != nil {

@@ -8,6 +8,7 @@
 // Invariants
 //
 //   - An alert is recorded once when it is raised and once when it is cleared, also over a restart. A crash can repeat a record.
+//     A further scheduled loss of use clears its alert and raises it again.
 //   - A text has counts, dates and names of nodes. It never has the name of a key or of a person, or anything that a caller chose.
 //     Only DescribeEvent does, for those who oversee the key.
 //   - A rule that walks the keys is marked slow, and is checked once a minute in a large cluster.

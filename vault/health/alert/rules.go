@@ -55,6 +55,8 @@ type Facts struct {
 	MayDecrypt, Unenrolled int
 	// Refused counts the requests that this process has refused. Watch turns it into the count of the last RefusalsWithin.
 	Refused uint64
+
+	losses map[string]causes // by alert; nil: they have not been looked for
 }
 
 // Summary holds the facts about the cluster that the status reports too. A node reads them from its state, and a client from the
@@ -223,11 +225,12 @@ var Rules = []Rule{
 	{Name: "host-certificate-ending", Severity: Warning,
 		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
 		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},
-	{Name: "keys-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why: "no new version will replace them, so they will stop signing and encrypting", Next: "conclave key list -o json",
-		what: func(f Facts) string {
-			return count(f.State.Schedule().CountEnding(f.Now.Add(keysWithin), maxDates), "key is", "keys are", "deactivated within 30 days")
-		}},
+	lossRule(keysEnding, Warning, "no new version will replace them, so they will stop signing and encrypting",
+		coming("key is", "keys are", "deactivated")),
+	lossRule(decryptionEnding, Warning, "data that is not re-encrypted by then can be decrypted only by exception",
+		coming("key version stops", "key versions stop", "decrypting or verifying MACs")),
+	lossRule(decryptionEnded, Warning, "data that was not re-encrypted can be decrypted only by exception",
+		past("key versions have reached the end of their recipient period")),
 	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why:  "an attacker has their material, but they are not reported as compromised; key show on the compromised key lists them",
 		Next: "conclave help stolen-key",
@@ -344,8 +347,12 @@ var Rules = []Rule{
 			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
 				"no node has a record of a backup")
 		}},
-	{Name: "destruction-coming", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
-		Why: "a destruction can be cancelled only until its date", Next: "conclave key list --due-within 30d", what: destructions},
+	lossRule(versionsEnding, Notice, "a caller who names such a version to sign or encrypt will be refused",
+		coming("superseded key version is", "superseded key versions are", "deactivated")),
+	lossRule(versionsEnded, Notice, "they no longer sign or encrypt", past("key versions were deactivated on their dates")),
+	lossRule(destructionComing, Notice, "a destruction can be cancelled only until its date",
+		coming("key version is", "key versions are", "destroyed")),
+	lossRule(destructionDone, Notice, "the cluster can no longer decrypt what they protected", past("key versions were destroyed")),
 	{Name: "key-compromised", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
 		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key", what: compromised},
 	{Name: "node-drained", Severity: Notice, Cluster: true,
@@ -414,11 +421,6 @@ func kmipDuplicateNames(f Facts) string {
 	folders := f.State.FoldersWithDuplicates()
 	return count(len(folders), "folder has", "folders have",
 		"KMIP objects that share a name: "+strings.Join(folders[:min(len(folders), shown)], ", "))
-}
-
-func destructions(f Facts) string {
-	n := f.State.Schedule().Count(f.Now.Add(keysWithin), fsm.DueDestroy)
-	return count(n, "key version is", "key versions are", "destroyed within 30 days")
 }
 
 func compromised(f Facts) string {
@@ -493,6 +495,8 @@ type Alert struct {
 	Node  string   `cbor:"-" json:"-"` // that it is about, as Merge says; empty: the cluster
 	Since fsm.Time `cbor:"since" json:"since"`
 	What  string   `cbor:"what" json:"what"`
+	// Causes is a digest of the losses that it announced, for the node's next process.
+	Causes uint64 `cbor:"-" json:"causes,omitempty"`
 }
 
 // Rule of an alert. One that only a newer release knows is shown to those who may read the log.

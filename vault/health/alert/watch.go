@@ -41,6 +41,9 @@ type Watch struct {
 	refused  []uint64  // Facts.Refused at the looks of the last RefusalsWithin
 	recorded []Alert   // as raised, and not yet as cleared
 	unsaved  bool
+
+	losses     map[string]causes // several rules share this walk over the keys
+	lossesRest time.Time         // until when it is not repeated
 }
 
 type watched struct {
@@ -48,6 +51,8 @@ type watched struct {
 	what    string    // at the last check
 	changed time.Time // when what became empty, or stopped being so
 	rests   time.Time // until when it is not checked
+
+	announced causes // when the alert was raised
 }
 
 // New reads what an earlier process had raised, and starts nothing.
@@ -107,6 +112,12 @@ func (w *Watch) look(ctx context.Context) {
 	}
 	w.refused = append(w.refused[max(0, len(w.refused)-int(RefusalsWithin/lookEvery)):], f.Refused)
 	f.Refused -= w.refused[0]
+	if began := time.Now(); f.Complete && !began.Before(w.lossesRest) {
+		if w.losses = findLosses(f.State, f.Now); time.Since(began) >= quick {
+			w.lossesRest = began.Add(slowEvery)
+		}
+	}
+	f.losses = w.losses
 	for i, r := range Rules {
 		s, now := &w.rules[i], time.Now()
 		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
@@ -124,10 +135,11 @@ func (w *Watch) look(ctx context.Context) {
 		}
 		s.what = what
 		switch lasted := now.Sub(s.changed); {
-		case what != "" && s.alert != nil:
+		case what != "" && s.alert != nil && !s.hasNews(f.losses[r.Name], f.Now):
 			s.alert.What = what
 		case what != "" && lasted >= r.hold:
-			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what}
+			s.announced = f.losses[r.Name]
+			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what, Causes: s.announced.digest()}
 			say := w.cfg.Logger.Warn
 			if r.Severity == Notice {
 				say = w.cfg.Logger.Info

@@ -225,6 +225,8 @@ type Holder struct {
 	// May is "yes", "no" or, where conditions or unknown groups decide, "sometimes".
 	May string
 	Why string // of anything but yes
+	// Orphaned reports that nobody can call by the name.
+	Orphaned bool
 }
 
 // WhoCan lists everybody whom a role, a label or a grant gives an action on a path. What is about more than one key includes the grants for parts of it.
@@ -398,7 +400,7 @@ func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 		}
 	}
 	if gone := f.gone(who); gone != "" {
-		return Holder{Who: who, Through: through, May: "no", Why: gone}
+		return Holder{Who: who, Through: through, May: "no", Why: gone, Orphaned: true}
 	}
 	groups := knownGroups(f.state, who)
 	for _, deny := range f.denies {

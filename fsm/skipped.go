@@ -1,0 +1,41 @@
+package fsm
+
+// SkippedControl is a control of a class that has no effect on one of its keys.
+type SkippedControl struct{ Control, Why string }
+
+// SkippedControls lists the periods and rotations that a class sets and the schedule does not apply to the key. The class may be nil.
+func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
+	if c == nil || k.Name.Own() || k.Destroyed() {
+		return nil
+	}
+	skip := func(kind DueKind, set bool, why string) {
+		if set {
+			all = append(all, SkippedControl{kind.control(), why})
+		}
+	}
+	if !k.renews() {
+		ownPeriodSuffices := k.RotateEvery != 0 && k.RotateEvery <= c.RotateEvery
+		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices, k.whyNotRenewed())
+		skip(DueUses, c.RotateUses != 0, k.whyNotRenewed())
+	}
+	switch kind := k.Kind(); {
+	case !kind.ClassPeriods:
+		skip(DueDeactivate, c.OriginatorPeriod != 0, "no period ends "+kind.Noun)
+		skip(DueProcessingEnd, c.RecipientPeriod != 0, "no period ends "+kind.Noun)
+	case !k.Processes():
+		skip(DueProcessingEnd, c.RecipientPeriod != 0, "it neither decrypts nor verifies MACs")
+	}
+	return all
+}
+
+func (k *Key) whyNotRenewed() string {
+	switch kind := k.Kind(); {
+	case kind.Rotation != RotatesByTime:
+		return kind.NotRotated
+	case k.NoRotation:
+		return "it was imported with rotation forbidden"
+	case Renews(k.Algorithm):
+		return "others hold its secret; use key update --rotate-every"
+	}
+	return "others hold its public key; use key update --rotate-every"
+}
