@@ -99,6 +99,7 @@ func (r catalog) update(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 }
 
 // checkMinimums refuses minimum versions that Vault refuses, and those that would not be true afterwards.
+// It accepts a minimum that a retirement has overtaken, because Terraform writes its unchanged values at the next apply.
 func (r catalog) checkMinimums(k *vaultpb.Key, decrypts, encrypts uint32, comesBack func(*vaultpb.KeyVersion) bool) {
 	some := func(so func(*vaultpb.KeyVersion) bool) bool { return slices.ContainsFunc(k.GetVersions(), so) }
 	setsDecryption, setsEncryption := r.has("min_decryption_version"), r.has("min_encryption_version")
@@ -112,16 +113,12 @@ func (r catalog) checkMinimums(k *vaultpb.Key, decrypts, encrypts uint32, comesB
 	switch {
 	case max(decrypts, encrypts) > k.GetPrimaryVersion():
 		r.refuse("a minimum version cannot be above the latest key version, which is %d", k.GetPrimaryVersion())
-	case setsEncryption && encrypts < after(k, ended, 0):
-		r.refuse("versions below %d are permanently deactivated, so min_encryption_version only rises", after(k, ended, 0))
 	case willEncrypt != 0 && willEncrypt < willDecrypt:
 		r.refuse("min encryption version of %d must be greater than or equal to min decryption version of %d", willEncrypt, willDecrypt)
 	case some(func(v *vaultpb.KeyVersion) bool {
 		return v.GetVersion() < encrypts && stateOf(v).Accepts(fsm.ActionActivate)
 	}):
 		r.refuse("a version below %d is not active yet, and would encrypt once it is: destroy it first", encrypts)
-	case setsDecryption && decrypts < after(k, doomed, 0):
-		r.refuse("versions below %d were trimmed", after(k, doomed, 0))
 	case setsDecryption && some(comesBack) && some(func(v *vaultpb.KeyVersion) bool {
 		return v.GetVersion() == k.GetPrimaryVersion() && stopped(v) || byOthers(v)
 	}):
@@ -169,7 +166,10 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	if is := after(k, useless, 1); moves && is != decrypts {
-		r.warn("min_decryption_version is %d, because the versions below it are compromised", is)
+		r.warn("min_decryption_version is %d, because the versions below it are compromised, destroyed or scheduled for destruction", is)
+	}
+	if is := after(k, ended, 0); r.has("min_encryption_version") && encrypts < is {
+		r.warn("min_encryption_version is %d and only rises, because the versions below it are permanently deactivated", is)
 	}
 	r.warnOfRotation(k)
 	return r.describe(ctx, k, inForce(k, nil))

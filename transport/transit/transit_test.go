@@ -205,6 +205,25 @@ func TestSettingsDoNotUndoAnOfficersOrder(t *testing.T) {
 	}
 }
 
+func TestTerraformAppliesAfterARetirement(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	w.expect(200, "", "owner", "PUT", "transit/keys/k", "")
+	w.expect(200, "", "owner", "PUT", "transit/keys/k/rotate", "")
+	const unchanged = `{"min_decryption_version": 1, "min_encryption_version": 0, "deletion_allowed": true}`
+	for _, step := range []struct {
+		action  vaultpb.KeyAction
+		warning string
+	}{
+		{vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, "min_encryption_version is 2"},
+		{vaultpb.KeyAction_KEY_ACTION_DESTROY, "min_decryption_version is 2"},
+	} {
+		w.must(w.admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "k", Version: 1, Action: step.action, Reason: "superseded"}))
+		w.expect(200, step.warning, "owner", "PUT", "transit/keys/k/config", unchanged)
+	}
+	w.expect(200, `"min_available_version":2`, "owner", "GET", "transit/keys/k", "")
+}
+
 // TestASuspendedKeyHasNoLeastVersion: its resumption would undo one, and a trim would destroy what nobody has retired.
 func TestASuspendedKeyHasNoLeastVersion(t *testing.T) {
 	t.Parallel()
