@@ -39,7 +39,7 @@ func keyExport(e *cli.Env) *cobra.Command {
 	s.StringVar(&x.req.Form, "form", "", "wrapping `method`: "+strings.Join(hsm.ExportFormNames(), ", ")+
 		" (default: chosen by the type of the recipient's key, or by --for)")
 	fingerprintFlag(c, &x.fingerprint)
-	versionFlag(e, c, &x.req.Version, "key version; 0 means the primary version")
+	versionFlag(e, c, &x.req.Version, "key version; 0 means the primary version, or the newest that the same AWS key was sent before")
 	cli.Complete(c, "for", cloudimport.Names()...)
 	cli.Complete(c, "form", hsm.ExportFormNames()...)
 	cli.Required(c, "to", "out")
@@ -125,6 +125,10 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	}
 	for _, assumption := range plan.Assumptions() {
 		e.Say("note: %s", assumption)
+	}
+	var warning string
+	if req.Version, warning = plan.Version(key.GetKey(), req.GetVersion()); warning != "" {
+		e.Say("warning: %s", warning)
 	}
 	req.Recipient, req.Form, req.Destination = plan.Recipient.PublicKey(), string(plan.Recipient.Form()), plan.Destination
 	if err := compared(e, cmd.Context(), req.GetRecipient(), x.to, x.fingerprint); err != nil {
