@@ -206,7 +206,7 @@ func grantsList(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "list", Short: "List your own grants, and those of the paths that you oversee", Args: cobra.NoArgs}
 	c.Long = `List your own grants and deny rules, and those of the paths that you oversee. The list also shows the access that the label users
 gives to the keys that you may see: in the table with the ID "label", and in JSON under "labels". Change that access with conclave key
-update. The filters --unused, --orphaned, --overdue and --in-review list only grants.
+update. The filters --unused, --overdue and --in-review list only grants.
 
 The roles of administrators and auditors come with their certificates (see conclave client-cert list).
 conclave who-can shows all three sources.`
@@ -235,8 +235,8 @@ conclave who-can shows all three sources.`
 			table.Brief = append(slices.Clone(ruleColumns), cli.At("orphaned"))
 		}
 		listed := cli.Message(all.ProtoReflect())
-		if unused == nil && !orphaned && !overdue && !inReview {
-			listed = withLabels(cmd.Context(), e, c, q, listed)
+		if unused == nil && !overdue && !inReview {
+			listed = withLabels(cmd.Context(), e, c, q, listed, orphaned)
 		}
 		return e.ShowItems(listed, table)
 	})
@@ -443,15 +443,21 @@ func groupChange(e *cli.Env, add bool) *cobra.Command {
 func reviewCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "review", Short: "Run access reviews, in which a reviewer signs a decision on each grant"}
 	req := &vaultpb.StartReviewRequest{}
+	var convert bool
 	start := &cobra.Command{
 		Use: "start [PATH]", Short: "Start a review of the grants within a path (see grant list --in-review)", Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.Path, req.RequestId = strings.Join(args, ""), e.Flags.RequestID
+			if err := reviewLabels(cmd.Context(), e, c, req, convert); err != nil {
+				return err
+			}
 			return e.Show(c.StartReview(cmd.Context(), req))
 		}),
 	}
 	start.Flags().Var(cli.Period{Into: &req.Within}, "within",
 		"time allowed for the review (14d if omitted); after it, unreviewed grants are overdue but stay in force")
+	start.Flags().BoolVar(&convert, "convert-labels", false,
+		"first replace the names in each key's label users by grants of the role user, so that the review covers them")
 	cli.WhyFlag(start, &req.Reason, false)
 	c.AddCommand(start, reviewDecide(e, "confirm", "Confirm with your signature that grants are still needed"), reviewDecide(e, "revoke",
 		"Remove grants, and confirm with your signature that they are not needed"))

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -16,18 +17,29 @@ const maxLabelled = 20_000
 
 // withLabels adds the access by the label users to a list of grants. In JSON it stays out of the items, because scripts pass their IDs to
 // grant remove and review confirm. The grants are listed even if the keys cannot be.
-func withLabels(ctx context.Context, e *cli.Env, c *client.Client, q *vaultpb.ListGrantsRequest, grants cli.Object) cli.Object {
+func withLabels(
+	ctx context.Context, e *cli.Env, c *client.Client, q *vaultpb.ListGrantsRequest, grants cli.Object, orphaned bool,
+) cli.Object {
 	if e.Flags.Field != "" && !strings.HasPrefix(e.Flags.Field, "labels") {
 		return grants
 	}
 	found, err := labelled(ctx, c, q)
+	if orphaned {
+		var failed error
+		found, failed = onlyOrphaned(ctx, c, found)
+		err = cmp.Or(err, failed)
+	}
 	if err != nil {
 		e.Say("warning: the access by the label users is not listed completely: %s", cli.OneLine(err.Error()))
 	}
 	rows := []any{} // any: as cli.Object holds lists
 	if e.Structured() {
 		for _, g := range found {
-			rows = append(rows, cli.Object{{Name: "who", Value: g.GetWho()}, {Name: "key", Value: g.GetPath()}})
+			row := cli.Object{{Name: "who", Value: g.GetWho()}, {Name: "key", Value: g.GetPath()}}
+			if orphaned {
+				row = row.With("orphaned", g.GetOrphaned())
+			}
+			rows = append(rows, row)
 		}
 		return grants.With("labels", rows).With("labels_complete", err == nil)
 	}

@@ -89,8 +89,10 @@ var checks = []check{
 		ofCredentials, "Issue shorter ones, and revoke these.", []string{"conclave help certificates", "conclave help tokens"}, credentialLife},
 	{"grants-reviewed", takes{"max": period}, "Every grant was made or confirmed in the last {max}, and none is past its own date of review.",
 		[]string{listGrants, listKeys}, "Start a review, and confirm or revoke each grant.", []string{`conclave review start --reason "audit"`, "conclave review confirm GRANT"}, grantsReviewed},
-	{"grants-current", nil, "No grant is orphaned: for somebody without a valid credential, owned by such a one, or for no key.",
-		[]string{listGrants}, "Remove these grants.", []string{`conclave grant remove GRANT --reason "not needed"`}, grantsCurrent},
+	{"grants-current", nil,
+		"No grant or name in a label users is orphaned: for somebody without a valid credential, owned by such a one, or for no key.",
+		[]string{listGrants, listGrants + " --orphaned"}, "Remove these grants. Remove a name from a label with key update --remove-user.",
+		[]string{`conclave grant remove GRANT --reason "not needed"`}, grantsCurrent},
 	{"grants-narrow", nil, "No grant of an action on keys is on '*', and no name has grants on classes that together hold every key. How much a path holds is not judged.",
 		[]string{listGrants, listClasses}, "Grant the paths that are needed, and remove these grants.", []string{`conclave grant remove ` +
 			`GRANT --reason "not needed"`}, grantsNarrow},

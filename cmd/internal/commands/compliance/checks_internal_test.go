@@ -253,6 +253,7 @@ func (a *audit) rights() {
 	f = a.look("")
 	a.finds(f, "grants-narrow", NotMet, "bob on *")
 	a.finds(f, "grants-current", NotMet, "bob on good")
+	a.finds(f, "grants-current", NotMet, "the label users of bad/b")
 	a.finds(f, "administrators max=1", NotMet, "ada, adam")
 	a.finds(f, "approval operation=destroy quorum=2", Met, "the cluster has")
 	f.approvals.value[slices.IndexFunc(f.approvals.value, func(r *vaultpb.ApprovalRule) bool { return r.GetOperation() == "destroy" })].Approvers = 1

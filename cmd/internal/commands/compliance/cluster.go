@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -134,12 +135,22 @@ func grantsReviewed(f *facts, a arguments, t *tally) {
 	})
 	for _, k := range f.keys.read(t) {
 		if slices.ContainsFunc(k.GetLabels(), func(l *vaultpb.Label) bool { return l.GetName() == fsm.UsersLabel && l.GetValue() != "" }) {
-			t.gap("%s gives rights by its label %s, which no review covers", k.GetName(), fsm.UsersLabel)
+			t.gap("%s gives rights by its label %s, which no review covers: conclave review start --convert-labels", k.GetName(), fsm.UsersLabel)
 		}
 	}
 }
 
-func grantsCurrent(f *facts, _ arguments, t *tally) { f.eachGrant(t, (*vaultpb.Grant).GetOrphaned) }
+func grantsCurrent(f *facts, _ arguments, t *tally) {
+	f.eachGrant(t, (*vaultpb.Grant).GetOrphaned)
+	orphans := f.orphans.read(t)
+	for _, k := range f.keys.read(t) {
+		for _, user := range cli.UsersOf(k) {
+			if why := orphans[user]; why != "" {
+				t.problem("the label %s of %s: %s", fsm.UsersLabel, k.GetName(), why)
+			}
+		}
+	}
+}
 
 // aboutKeys reports whether a grant gives anything that a path could limit. The rest can only be granted on '*'.
 func aboutKeys(g *vaultpb.Grant) bool {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -57,6 +58,7 @@ type facts struct {
 	classes      answer[[]*vaultpb.Class]
 	approvals    answer[[]*vaultpb.ApprovalRule]
 	grants       answer[[]*vaultpb.Grant]
+	orphans      answer[map[string]string] // why nobody can call by a name
 	certificates answer[[]*vaultpb.Certificate]
 	tokens       answer[[]*vaultpb.Token]
 	roster       answer[fsm.Roster]
@@ -87,6 +89,8 @@ func (f *facts) gather(ctx context.Context, c *client.Client, roots pki.Trusted)
 	f.tokens = answered("the list of tokens", tokens, err)
 	grants, err := readGrants(ctx, c)
 	f.grants = answered("the list of grants", grants, err)
+	orphans, err := impact.Orphans(ctx, c, string(fsm.Everything))
+	f.orphans = answered("the names in labels", orphans, err)
 	roster, err := readRoster(ctx, c, f.status)
 	f.roster = answered("the roster of custodians", roster, err)
 	heads, err := readHeads(ctx, c, roots)
