@@ -14239,7 +14239,11 @@ type ReplayUsesRequest struct {
 	//	*ReplayUsesRequest_Grants
 	//	*ReplayUsesRequest_Class
 	//	*ReplayUsesRequest_KeyClass
-	Change        isReplayUsesRequest_Change `protobuf_oneof:"change"`
+	Change  isReplayUsesRequest_Change `protobuf_oneof:"change"`
+	Version uint32                     `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // only uses of this version of the key; 0: all
+	// Answer from the usage summaries, which is fast and covers archived files, but need not set used_grants. It needs key. It is
+	// ignored with a change, and while a node has no summary.
+	Summary       bool `protobuf:"varint,8,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14329,6 +14333,20 @@ func (x *ReplayUsesRequest) GetKeyClass() *SetKeyClassRequest {
 	return nil
 }
 
+func (x *ReplayUsesRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ReplayUsesRequest) GetSummary() bool {
+	if x != nil {
+		return x.Summary
+	}
+	return false
+}
+
 type isReplayUsesRequest_Change interface {
 	isReplayUsesRequest_Change()
 }
@@ -14360,6 +14378,8 @@ type ReplayUsesReply struct {
 	UsedGrants    []string               `protobuf:"bytes,4,rep,name=used_grants,json=usedGrants,proto3" json:"used_grants,omitempty"` // ids of the grants that allowed at least one use
 	Needs         []*Approval            `protobuf:"bytes,5,rep,name=needs,proto3" json:"needs,omitempty"`                             // approvals that the change would need
 	Unanswered    []*UnansweredNode      `protobuf:"bytes,6,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
+	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`                              // that of the request; 0 from a release that ignores it
+	CountedSince  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=counted_since,json=countedSince,proto3" json:"counted_since,omitempty"` // set if the counts include uses before since, back to this time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14436,10 +14456,25 @@ func (x *ReplayUsesReply) GetUnanswered() []*UnansweredNode {
 	return nil
 }
 
+func (x *ReplayUsesReply) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ReplayUsesReply) GetCountedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CountedSince
+	}
+	return nil
+}
+
 type AnalyseIncidentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"` // start of the period of uses; absent: 7 days ago
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`      // start of the period of uses; absent: 7 days ago
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // only uses of this version; 0: all. The steps always concern the whole key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14488,19 +14523,27 @@ func (x *AnalyseIncidentRequest) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *AnalyseIncidentRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type AnalyseIncidentReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Steps         []*IncidentStep        `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"` // in the recommended order
-	Uses          []*UseSum              `protobuf:"bytes,3,rep,name=uses,proto3" json:"uses,omitempty"`   // the most frequent first, at most 1,000
-	UsesMissing   []*UnansweredNode      `protobuf:"bytes,4,rep,name=uses_missing,json=usesMissing,proto3" json:"uses_missing,omitempty"`
-	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`                  // what the key is mainly for: sign, decrypt, issue, ...
-	Can           []*Holder              `protobuf:"bytes,6,rep,name=can,proto3" json:"can,omitempty"`                        // who may perform that action
-	SameKey       []string               `protobuf:"bytes,7,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"` // other keys with the same material, once the compromise is recorded
-	Warnings      []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Unknown       []string               `protobuf:"bytes,9,rep,name=unknown,proto3" json:"unknown,omitempty"` // what could not be read, and why; the other fields may then be incomplete
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Index            uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Steps            []*IncidentStep        `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"` // in the recommended order
+	Uses             []*UseSum              `protobuf:"bytes,3,rep,name=uses,proto3" json:"uses,omitempty"`   // the most frequent first, at most 1,000
+	UsesMissing      []*UnansweredNode      `protobuf:"bytes,4,rep,name=uses_missing,json=usesMissing,proto3" json:"uses_missing,omitempty"`
+	Action           string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`                  // what the key is mainly for: sign, decrypt, issue, ...
+	Can              []*Holder              `protobuf:"bytes,6,rep,name=can,proto3" json:"can,omitempty"`                        // who may perform that action
+	SameKey          []string               `protobuf:"bytes,7,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"` // other keys with the same material, once the compromise is recorded
+	Warnings         []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Unknown          []string               `protobuf:"bytes,9,rep,name=unknown,proto3" json:"unknown,omitempty"`                                              // what could not be read, and why; the other fields may then be incomplete
+	UsesCountedSince *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=uses_counted_since,json=usesCountedSince,proto3" json:"uses_counted_since,omitempty"` // set if the counts include uses before since, back to this time
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AnalyseIncidentReply) Reset() {
@@ -14592,6 +14635,13 @@ func (x *AnalyseIncidentReply) GetWarnings() []string {
 func (x *AnalyseIncidentReply) GetUnknown() []string {
 	if x != nil {
 		return x.Unknown
+	}
+	return nil
+}
+
+func (x *AnalyseIncidentReply) GetUsesCountedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UsesCountedSince
 	}
 	return nil
 }
@@ -18486,9 +18536,13 @@ type ListUsesRequest struct {
 	Until     *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=until,proto3" json:"until,omitempty"` // only uses before this time
 	Actor     string                 `protobuf:"bytes,61,opt,name=actor,proto3" json:"actor,omitempty"` // only uses by this identity, or by identities that end with this name: administrator/ada, ada
 	// Only these actions, which may be reads such as log.list; a prefix such as "key." matches all actions that begin with it.
-	Actions       []string `protobuf:"bytes,62,rep,name=actions,proto3" json:"actions,omitempty"`
-	Outcomes      []string `protobuf:"bytes,63,rep,name=outcomes,proto3" json:"outcomes,omitempty"` // only these: done, not-verified, withheld, refused
-	Reads         bool     `protobuf:"varint,64,opt,name=reads,proto3" json:"reads,omitempty"`      // list reads of logs, certificates and shares instead of uses and refusals
+	Actions  []string `protobuf:"bytes,62,rep,name=actions,proto3" json:"actions,omitempty"`
+	Outcomes []string `protobuf:"bytes,63,rep,name=outcomes,proto3" json:"outcomes,omitempty"` // only these: done, not-verified, withheld, refused
+	Reads    bool     `protobuf:"varint,64,opt,name=reads,proto3" json:"reads,omitempty"`      // list reads of logs, certificates and shares instead of uses and refusals
+	Version  uint32   `protobuf:"varint,65,opt,name=version,proto3" json:"version,omitempty"`  // only uses of this version of the key; 0: all
+	// Return one item for each node, period and outcome, with only key, count and times, in one page. It needs key, and takes no other
+	// filter but since. While a node has no usage summary, the reply lists single uses instead.
+	Summary       bool `protobuf:"varint,66,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -18589,6 +18643,20 @@ func (x *ListUsesRequest) GetOutcomes() []string {
 func (x *ListUsesRequest) GetReads() bool {
 	if x != nil {
 		return x.Reads
+	}
+	return false
+}
+
+func (x *ListUsesRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ListUsesRequest) GetSummary() bool {
+	if x != nil {
+		return x.Summary
 	}
 	return false
 }
@@ -30063,7 +30131,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x03may\x18\x02 \x01(\tR\x03may\x12\x18\n" +
 	"\athrough\x18\x03 \x01(\tR\athrough\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x1a\n" +
-	"\borphaned\x18\x05 \x01(\bR\borphaned\"\xc7\x02\n" +
+	"\borphaned\x18\x05 \x01(\bR\borphaned\"\xfb\x02\n" +
 	"\x11ReplayUsesRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1d\n" +
@@ -30071,8 +30139,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12@\n" +
 	"\x06grants\x18\x04 \x01(\v2&.conclave.vault.v1.ChangeGrantsRequestH\x00R\x06grants\x12=\n" +
 	"\x05class\x18\x05 \x01(\v2%.conclave.vault.v1.UpdateClassRequestH\x00R\x05class\x12D\n" +
-	"\tkey_class\x18\x06 \x01(\v2%.conclave.vault.v1.SetKeyClassRequestH\x00R\bkeyClassB\b\n" +
-	"\x06change\"\x97\x02\n" +
+	"\tkey_class\x18\x06 \x01(\v2%.conclave.vault.v1.SetKeyClassRequestH\x00R\bkeyClass\x12\x18\n" +
+	"\aversion\x18\a \x01(\rR\aversion\x12\x18\n" +
+	"\asummary\x18\b \x01(\bR\asummaryB\b\n" +
+	"\x06change\"\xf2\x02\n" +
 	"\x0fReplayUsesReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.UseSumR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -30082,10 +30152,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05needs\x18\x05 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12A\n" +
 	"\n" +
 	"unanswered\x18\x06 \x03(\v2!.conclave.vault.v1.UnansweredNodeR\n" +
-	"unanswered\"\\\n" +
+	"unanswered\x12\x18\n" +
+	"\aversion\x18\a \x01(\rR\aversion\x12?\n" +
+	"\rcounted_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\fcountedSince\"v\n" +
 	"\x16AnalyseIncidentRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xee\x02\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"\xb8\x03\n" +
 	"\x14AnalyseIncidentReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x125\n" +
 	"\x05steps\x18\x02 \x03(\v2\x1f.conclave.vault.v1.IncidentStepR\x05steps\x12-\n" +
@@ -30095,7 +30168,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x03can\x18\x06 \x03(\v2\x19.conclave.vault.v1.HolderR\x03can\x12\x19\n" +
 	"\bsame_key\x18\a \x03(\tR\asameKey\x12\x1a\n" +
 	"\bwarnings\x18\b \x03(\tR\bwarnings\x12\x18\n" +
-	"\aunknown\x18\t \x03(\tR\aunknown\"R\n" +
+	"\aunknown\x18\t \x03(\tR\aunknown\x12H\n" +
+	"\x12uses_counted_since\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x10usesCountedSince\"R\n" +
 	"\fIncidentStep\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -30422,7 +30497,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06Record\x12\x12\n" +
 	"\x04leaf\x18\x01 \x01(\x04R\x04leaf\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\fR\x04hash\"\xb9\x02\n" +
+	"\x04hash\x18\x03 \x01(\fR\x04hash\"\xed\x02\n" +
 	"\x0fListUsesRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x120\n" +
@@ -30434,7 +30509,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05actor\x18= \x01(\tR\x05actor\x12\x18\n" +
 	"\aactions\x18> \x03(\tR\aactions\x12\x1a\n" +
 	"\boutcomes\x18? \x03(\tR\boutcomes\x12\x14\n" +
-	"\x05reads\x18@ \x01(\bR\x05reads\"\xd6\x01\n" +
+	"\x05reads\x18@ \x01(\bR\x05reads\x12\x18\n" +
+	"\aversion\x18A \x01(\rR\aversion\x12\x18\n" +
+	"\asummary\x18B \x01(\bR\asummary\"\xd6\x01\n" +
 	"\rListUsesReply\x12\x16\n" +
 	"\x04node\x18\x01 \x01(\tB\x02\x18\x01R\x04node\x12,\n" +
 	"\x05items\x18\x02 \x03(\v2\x16.conclave.vault.v1.UseR\x05items\x12&\n" +
@@ -32173,503 +32250,505 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	178, // 216: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	61,  // 217: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	231, // 218: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 219: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	174, // 220: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	178, // 221: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	231, // 222: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	169, // 223: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	177, // 224: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	368, // 225: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	61,  // 226: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	182, // 227: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	187, // 228: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	187, // 229: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	368, // 230: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	188, // 231: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	189, // 232: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	368, // 233: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	368, // 234: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	190, // 235: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	368, // 236: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	191, // 237: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	190, // 238: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	202, // 239: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	368, // 240: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 241: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	369, // 242: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	368, // 243: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	139, // 244: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	210, // 245: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	368, // 246: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	368, // 247: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	139, // 248: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	368, // 249: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	225, // 250: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	222, // 251: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 252: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 253: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	225, // 254: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	222, // 255: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 256: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	228, // 257: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	368, // 258: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 259: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	232, // 260: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	231, // 261: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 262: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	368, // 263: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	235, // 264: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	222, // 265: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	222, // 266: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	237, // 267: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 268: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	237, // 269: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 270: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	369, // 271: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	244, // 272: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	245, // 273: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	246, // 274: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	247, // 275: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	248, // 276: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	249, // 277: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	250, // 278: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	243, // 279: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	252, // 280: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	267, // 281: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	243, // 282: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 283: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	251, // 284: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	251, // 285: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	243, // 286: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	265, // 287: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	267, // 288: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	369, // 289: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	268, // 290: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	269, // 291: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	368, // 292: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	273, // 293: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	273, // 294: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	368, // 295: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	252, // 296: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	368, // 297: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	278, // 298: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	281, // 299: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	222, // 300: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 301: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	280, // 302: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	279, // 303: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	279, // 304: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	280, // 305: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	368, // 306: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	283, // 307: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	284, // 308: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	368, // 309: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	368, // 310: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 311: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	369, // 312: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	369, // 313: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	368, // 314: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	368, // 315: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	368, // 316: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	282, // 317: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	282, // 318: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	297, // 319: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	284, // 320: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 321: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 322: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	369, // 323: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	369, // 324: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	369, // 325: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	369, // 326: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	368, // 327: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	285, // 328: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	369, // 329: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	285, // 330: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	309, // 331: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	310, // 332: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	311, // 333: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	369, // 334: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	309, // 335: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 336: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	317, // 337: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	368, // 338: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	368, // 339: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	309, // 340: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 341: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	327, // 342: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	330, // 343: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	341, // 344: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	312, // 345: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	369, // 346: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 347: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	311, // 348: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	341, // 349: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	341, // 350: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	368, // 351: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	368, // 352: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	368, // 353: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	312, // 354: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	342, // 355: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	343, // 356: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	344, // 357: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	346, // 358: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	336, // 359: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	368, // 360: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	345, // 361: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	368, // 362: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	347, // 363: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	347, // 364: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	312, // 365: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	360, // 366: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	310, // 367: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	354, // 368: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	358, // 369: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	357, // 370: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	359, // 371: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	310, // 372: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	317, // 373: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	321, // 374: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	368, // 375: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	368, // 376: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 377: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 378: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	44,  // 379: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 380: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 381: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 382: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 383: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 384: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	74,  // 385: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	54,  // 386: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	55,  // 387: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 388: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 389: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 390: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 391: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 392: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 393: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 394: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 395: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	62,  // 396: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	63,  // 397: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	65,  // 398: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	67,  // 399: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	68,  // 400: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	69,  // 401: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	81,  // 402: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	83,  // 403: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	85,  // 404: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	87,  // 405: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	89,  // 406: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	91,  // 407: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	95,  // 408: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	93,  // 409: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	100, // 410: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	97,  // 411: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	98,  // 412: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	102, // 413: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	104, // 414: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	76,  // 415: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	76,  // 416: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 417: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 418: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 419: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 420: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 421: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 422: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 423: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 424: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 425: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 426: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 427: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 428: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 429: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	106, // 430: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	110, // 431: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	118, // 432: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	123, // 433: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	125, // 434: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	130, // 435: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	131, // 436: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	133, // 437: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	134, // 438: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	135, // 439: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	137, // 440: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	143, // 441: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	144, // 442: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	145, // 443: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	146, // 444: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	127, // 445: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	128, // 446: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	152, // 447: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	148, // 448: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	114, // 449: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	150, // 450: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	116, // 451: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	154, // 452: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	155, // 453: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	155, // 454: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	159, // 455: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	160, // 456: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	161, // 457: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	162, // 458: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	165, // 459: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	167, // 460: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	170, // 461: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	172, // 462: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	175, // 463: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	179, // 464: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	180, // 465: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	183, // 466: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	185, // 467: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	197, // 468: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	198, // 469: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	192, // 470: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	194, // 471: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	195, // 472: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	196, // 473: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	199, // 474: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	199, // 475: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	200, // 476: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	204, // 477: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	212, // 478: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	206, // 479: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	213, // 480: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	208, // 481: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	215, // 482: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	211, // 483: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	217, // 484: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	219, // 485: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	286, // 486: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	288, // 487: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	292, // 488: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	290, // 489: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	293, // 490: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	294, // 491: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	295, // 492: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	297, // 493: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	298, // 494: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	299, // 495: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	300, // 496: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	303, // 497: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	304, // 498: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	306, // 499: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	307, // 500: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	253, // 501: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	255, // 502: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	256, // 503: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	258, // 504: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	260, // 505: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	262, // 506: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	263, // 507: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	261, // 508: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	266, // 509: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	270, // 510: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	272, // 511: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	272, // 512: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	276, // 513: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	223, // 514: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	226, // 515: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	233, // 516: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	236, // 517: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	238, // 518: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	240, // 519: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	220, // 520: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	229, // 521: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	348, // 522: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	350, // 523: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	322, // 524: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	323, // 525: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	324, // 526: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	325, // 527: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	326, // 528: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	328, // 529: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	331, // 530: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	332, // 531: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	333, // 532: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	334, // 533: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	335, // 534: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	313, // 535: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	314, // 536: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	315, // 537: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	320, // 538: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	337, // 539: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	338, // 540: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	318, // 541: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	352, // 542: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	355, // 543: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	46,  // 544: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 545: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 546: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 547: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	224, // 548: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	46,  // 549: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 550: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 551: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	75,  // 552: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	46,  // 553: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	56,  // 554: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	46,  // 555: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 556: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 557: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	46,  // 558: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 559: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 560: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 561: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	56,  // 562: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	64,  // 563: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	64,  // 564: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	66,  // 565: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	64,  // 566: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	56,  // 567: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	70,  // 568: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	82,  // 569: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	84,  // 570: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	86,  // 571: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	84,  // 572: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	90,  // 573: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	92,  // 574: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	96,  // 575: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	94,  // 576: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	101, // 577: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	99,  // 578: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	99,  // 579: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	103, // 580: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	105, // 581: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	77,  // 582: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	77,  // 583: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 584: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 585: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 586: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 587: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 588: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 589: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 590: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 591: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 592: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 593: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 594: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 595: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 596: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	107, // 597: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	56,  // 598: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	119, // 599: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	124, // 600: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	126, // 601: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	56,  // 602: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	132, // 603: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	136, // 604: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 605: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 606: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	138, // 607: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	56,  // 608: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 609: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 610: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	147, // 611: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	129, // 612: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	129, // 613: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	56,  // 614: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	149, // 615: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	115, // 616: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	151, // 617: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	117, // 618: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	156, // 619: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	156, // 620: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	158, // 621: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	56,  // 622: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 623: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 624: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	163, // 625: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	166, // 626: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	168, // 627: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	171, // 628: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	173, // 629: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	176, // 630: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	56,  // 631: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	181, // 632: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	184, // 633: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	186, // 634: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 635: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 636: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	193, // 637: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	56,  // 638: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	56,  // 639: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	56,  // 640: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	56,  // 641: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	56,  // 642: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	201, // 643: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	205, // 644: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	214, // 645: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	207, // 646: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	214, // 647: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	209, // 648: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	216, // 649: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	56,  // 650: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	218, // 651: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	56,  // 652: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	287, // 653: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	289, // 654: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	287, // 655: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	291, // 656: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	287, // 657: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	287, // 658: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	296, // 659: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	302, // 660: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	302, // 661: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	302, // 662: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	301, // 663: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	302, // 664: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	305, // 665: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	302, // 666: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	308, // 667: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	254, // 668: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 669: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	257, // 670: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	259, // 671: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	254, // 672: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	264, // 673: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	264, // 674: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	254, // 675: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 676: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	271, // 677: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	274, // 678: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	275, // 679: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	277, // 680: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	224, // 681: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	227, // 682: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	234, // 683: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	237, // 684: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	239, // 685: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	241, // 686: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	221, // 687: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	230, // 688: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	349, // 689: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	351, // 690: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	340, // 691: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 692: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 693: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 694: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 695: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	329, // 696: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	340, // 697: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 698: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 699: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 700: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 701: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 702: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 703: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	316, // 704: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	353, // 705: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	340, // 706: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 707: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	319, // 708: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	353, // 709: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	356, // 710: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	544, // [544:711] is the sub-list for method output_type
-	377, // [377:544] is the sub-list for method input_type
-	377, // [377:377] is the sub-list for extension type_name
-	377, // [377:377] is the sub-list for extension extendee
-	0,   // [0:377] is the sub-list for field type_name
+	368, // 219: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	368, // 220: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	174, // 221: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	178, // 222: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	231, // 223: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	169, // 224: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	368, // 225: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	177, // 226: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	368, // 227: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	61,  // 228: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	182, // 229: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	187, // 230: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	187, // 231: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	368, // 232: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	188, // 233: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	189, // 234: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	368, // 235: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	368, // 236: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	190, // 237: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	368, // 238: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	191, // 239: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	190, // 240: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	202, // 241: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	368, // 242: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 243: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	369, // 244: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	368, // 245: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	139, // 246: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	210, // 247: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	368, // 248: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	368, // 249: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	139, // 250: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	368, // 251: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	225, // 252: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	222, // 253: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 254: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	368, // 255: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	225, // 256: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	222, // 257: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 258: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	228, // 259: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	368, // 260: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	368, // 261: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	232, // 262: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	231, // 263: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	368, // 264: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	368, // 265: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	235, // 266: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	222, // 267: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	222, // 268: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	237, // 269: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	242, // 270: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	237, // 271: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	242, // 272: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	369, // 273: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	244, // 274: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	245, // 275: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	246, // 276: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	247, // 277: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	248, // 278: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	249, // 279: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	250, // 280: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	243, // 281: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	252, // 282: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	267, // 283: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	243, // 284: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 285: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	251, // 286: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	251, // 287: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	243, // 288: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	265, // 289: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	267, // 290: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	369, // 291: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	268, // 292: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	269, // 293: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	368, // 294: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	273, // 295: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	273, // 296: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	368, // 297: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	252, // 298: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	368, // 299: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 300: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	281, // 301: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	222, // 302: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 303: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	280, // 304: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	279, // 305: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	279, // 306: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	280, // 307: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	368, // 308: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	283, // 309: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	284, // 310: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	368, // 311: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	368, // 312: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 313: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	369, // 314: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	369, // 315: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	368, // 316: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	368, // 317: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	368, // 318: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	282, // 319: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	282, // 320: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	297, // 321: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	284, // 322: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 323: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 324: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	369, // 325: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	369, // 326: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	369, // 327: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	369, // 328: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	368, // 329: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	285, // 330: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	369, // 331: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	285, // 332: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	309, // 333: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	310, // 334: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	311, // 335: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	369, // 336: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	309, // 337: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	369, // 338: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	317, // 339: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	368, // 340: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	368, // 341: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	309, // 342: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	369, // 343: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	327, // 344: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	330, // 345: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	341, // 346: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	312, // 347: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	369, // 348: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	140, // 349: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	311, // 350: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	341, // 351: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	341, // 352: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	368, // 353: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	368, // 354: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 355: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	312, // 356: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	342, // 357: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	343, // 358: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	344, // 359: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	346, // 360: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	336, // 361: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	368, // 362: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	345, // 363: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	368, // 364: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	347, // 365: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	347, // 366: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	312, // 367: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	360, // 368: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	310, // 369: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	354, // 370: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	358, // 371: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	357, // 372: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	359, // 373: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	310, // 374: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	317, // 375: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	321, // 376: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	368, // 377: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	368, // 378: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 379: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 380: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	44,  // 381: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 382: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 383: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 384: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 385: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 386: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	74,  // 387: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	54,  // 388: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	55,  // 389: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 390: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 391: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 392: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 393: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 394: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 395: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 396: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 397: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	62,  // 398: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	63,  // 399: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	65,  // 400: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	67,  // 401: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	68,  // 402: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	69,  // 403: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	81,  // 404: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	83,  // 405: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	85,  // 406: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	87,  // 407: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	89,  // 408: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	91,  // 409: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	95,  // 410: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	93,  // 411: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	100, // 412: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	97,  // 413: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	98,  // 414: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	102, // 415: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	104, // 416: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	76,  // 417: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	76,  // 418: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 419: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 420: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 421: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 422: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 423: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 424: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 425: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 426: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 427: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 428: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 429: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 430: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 431: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	106, // 432: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	110, // 433: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	118, // 434: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	123, // 435: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	125, // 436: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	130, // 437: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	131, // 438: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	133, // 439: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	134, // 440: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	135, // 441: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	137, // 442: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	143, // 443: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	144, // 444: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	145, // 445: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	146, // 446: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	127, // 447: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	128, // 448: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	152, // 449: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	148, // 450: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	114, // 451: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	150, // 452: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	116, // 453: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	154, // 454: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	155, // 455: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	155, // 456: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	159, // 457: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	160, // 458: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	161, // 459: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	162, // 460: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	165, // 461: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	167, // 462: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	170, // 463: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	172, // 464: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	175, // 465: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	179, // 466: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	180, // 467: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	183, // 468: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	185, // 469: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	197, // 470: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	198, // 471: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	192, // 472: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	194, // 473: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	195, // 474: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	196, // 475: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	199, // 476: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	199, // 477: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	200, // 478: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	204, // 479: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	212, // 480: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	206, // 481: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	213, // 482: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	208, // 483: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	215, // 484: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	211, // 485: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	217, // 486: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	219, // 487: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	286, // 488: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	288, // 489: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	292, // 490: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	290, // 491: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	293, // 492: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	294, // 493: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	295, // 494: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	297, // 495: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	298, // 496: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	299, // 497: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	300, // 498: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	303, // 499: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	304, // 500: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	306, // 501: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	307, // 502: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	253, // 503: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	255, // 504: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	256, // 505: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	258, // 506: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	260, // 507: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	262, // 508: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	263, // 509: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	261, // 510: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	266, // 511: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	270, // 512: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	272, // 513: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	272, // 514: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	276, // 515: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	223, // 516: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	226, // 517: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	233, // 518: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	236, // 519: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	238, // 520: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	240, // 521: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	220, // 522: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	229, // 523: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	348, // 524: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	350, // 525: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	322, // 526: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	323, // 527: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	324, // 528: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	325, // 529: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	326, // 530: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	328, // 531: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	331, // 532: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	332, // 533: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	333, // 534: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	334, // 535: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	335, // 536: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	313, // 537: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	314, // 538: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	315, // 539: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	320, // 540: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	337, // 541: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	338, // 542: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	318, // 543: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	352, // 544: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	355, // 545: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	46,  // 546: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 547: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 548: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 549: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	224, // 550: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	46,  // 551: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 552: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 553: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	75,  // 554: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	46,  // 555: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	56,  // 556: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	46,  // 557: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 558: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 559: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	46,  // 560: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 561: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 562: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 563: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	56,  // 564: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	64,  // 565: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	64,  // 566: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	66,  // 567: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	64,  // 568: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	56,  // 569: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	70,  // 570: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	82,  // 571: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	84,  // 572: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	86,  // 573: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	84,  // 574: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	90,  // 575: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	92,  // 576: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	96,  // 577: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	94,  // 578: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	101, // 579: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	99,  // 580: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	99,  // 581: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	103, // 582: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	105, // 583: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	77,  // 584: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	77,  // 585: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 586: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 587: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 588: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 589: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 590: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 591: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 592: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 593: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 594: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 595: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 596: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 597: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 598: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	107, // 599: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	56,  // 600: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	119, // 601: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	124, // 602: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	126, // 603: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	56,  // 604: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	132, // 605: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	136, // 606: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	136, // 607: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	136, // 608: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	138, // 609: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	56,  // 610: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	56,  // 611: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	56,  // 612: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	147, // 613: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	129, // 614: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	129, // 615: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	56,  // 616: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	149, // 617: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	115, // 618: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	151, // 619: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	117, // 620: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	156, // 621: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	156, // 622: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	158, // 623: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	56,  // 624: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	56,  // 625: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	56,  // 626: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	163, // 627: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	166, // 628: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	168, // 629: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	171, // 630: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	173, // 631: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	176, // 632: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	56,  // 633: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	181, // 634: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	184, // 635: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	186, // 636: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	186, // 637: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	186, // 638: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	193, // 639: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	56,  // 640: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	56,  // 641: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	56,  // 642: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	56,  // 643: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	56,  // 644: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	201, // 645: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	205, // 646: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	214, // 647: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	207, // 648: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	214, // 649: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	209, // 650: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	216, // 651: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	56,  // 652: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	218, // 653: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	56,  // 654: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	287, // 655: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	289, // 656: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	287, // 657: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	291, // 658: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	287, // 659: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	287, // 660: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	296, // 661: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	302, // 662: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	302, // 663: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	302, // 664: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	301, // 665: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	302, // 666: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	305, // 667: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	302, // 668: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	308, // 669: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	254, // 670: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	254, // 671: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	257, // 672: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	259, // 673: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	254, // 674: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	264, // 675: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	264, // 676: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	254, // 677: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	254, // 678: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	271, // 679: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	274, // 680: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	275, // 681: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	277, // 682: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	224, // 683: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	227, // 684: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	234, // 685: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	237, // 686: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	239, // 687: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	241, // 688: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	221, // 689: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	230, // 690: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	349, // 691: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	351, // 692: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	340, // 693: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 694: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 695: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 696: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 697: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	329, // 698: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	340, // 699: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 700: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 701: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 702: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 703: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 704: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 705: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	316, // 706: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	353, // 707: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	340, // 708: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 709: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	319, // 710: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	353, // 711: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	356, // 712: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	546, // [546:713] is the sub-list for method output_type
+	379, // [379:546] is the sub-list for method input_type
+	379, // [379:379] is the sub-list for extension type_name
+	379, // [379:379] is the sub-list for extension extendee
+	0,   // [0:379] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
