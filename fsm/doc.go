@@ -45,7 +45,7 @@
 //	a restriction      a command with the trait Restricts, and a replay method that says what a restore does with it: see again.go
 //	a key operation    a constant and a row in actions.go; vault/keyinfo/keyops lists the keys that support it
 //	a field            a line in the struct, with the next free number: log, snapshot and digest follow. Older releases refuse it, so it
-//	                   has the tag level:"3", as a new row of actions.go has the trait Level3: see levelneeds.go
+//	                   declares a level that is not released, as a new row of actions.go does: see levelneeds.go
 //	a kind of object   a field of State and a row of kinds, both in state.go
 //	a rule for use     a row of stops in permit.go; if it looks at more than the key and its class, also what
 //	                   vault/guard compares before it remembers an answer (decisions.go)

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Everything that is newer than the oldest feature level declares its level where it is defined. For the open level:
+// Everything that is newer than the oldest feature level declares its level where it is defined. For example, at level 3:
 //
 //	a command or an action   the trait Level3 in its row of the table of actions
 //	a stored field           the tag level:"3" beside its number; what the field contains needs no tags

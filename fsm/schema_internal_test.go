@@ -15,13 +15,21 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var freeze = flag.Bool("freeze", false, "write the missing files that describe a released feature level; see scripts/freeze.sh")
+var freeze = flag.Uint("freeze", 0, "write the missing files that describe this feature level; see scripts/freeze.sh")
+
+// isReleased reports whether a level is frozen. Package cmd/e2e/releases checks that each release's level has this file.
+func isReleased(level uint32) bool {
+	_, err := os.Stat(fmt.Sprintf("testdata/level-%d.schema", level))
+	return err == nil || uint(level) == *freeze
+}
+
+const seeOpenLevel = `See "Open a feature level" in cmd/e2e/releases/README.md.`
 
 // frozen returns the lines of a file that describes a released level. Such a file never changes: scripts/corpus.sum has its checksum.
 func frozen(t *testing.T, file string, now []string) []string {
 	t.Helper()
 	data, err := os.ReadFile(file)
-	if *freeze && errors.Is(err, fs.ErrNotExist) {
+	if *freeze != 0 && errors.Is(err, fs.ErrNotExist) {
 		data = []byte(strings.Join(now, ""))
 		err = os.WriteFile(file, data, 0o644)
 	}
@@ -84,7 +92,7 @@ func (s schema) checkLater(of reflect.Type, f reflect.StructField) {
 
 // An older build stops at an entry, and refuses a snapshot, with a field that it does not know.
 func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
-	for level := uint32(oldestLevel); level < FeatureLevel; level++ {
+	for level := uint32(oldestLevel); isReleased(level); level++ {
 		s := schema{t, level, map[reflect.Type]string{}}
 		for d := range Deeds() {
 			if d.Writes() && d.Level() <= level {
@@ -103,14 +111,14 @@ func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
 		file, lines := fmt.Sprintf("testdata/level-%d.schema", level), slices.Sorted(maps.Values(s.lines))
 		if diff := cmp.Diff(frozen(t, file, lines), lines); diff != "" {
 			t.Errorf("the stored fields differ from %s (-released +now):\n%s\nA released field keeps its number, name and type. "+
-				"A new field needs the tag level:\"%d\", and a new command the trait Level%[3]d.", file, diff, FeatureLevel)
+				"A new field or command must declare a level that is not released. %s", file, diff, seeOpenLevel)
 		}
 	}
 }
 
 // What a row says decides results and events, and an older build refuses a grant that names an action which it does not know.
 func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
-	for level := uint32(oldestLevel); level < FeatureLevel; level++ {
+	for level := uint32(oldestLevel); isReleased(level); level++ {
 		var lines []string
 		for d := range Deeds() {
 			if d.Level() <= level {
@@ -121,7 +129,8 @@ func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
 		slices.Sort(lines)
 		file := fmt.Sprintf("testdata/level-%d.actions", level)
 		if diff := cmp.Diff(frozen(t, file, lines), lines); diff != "" {
-			t.Errorf("the table of actions differs from %s (-released +now):\n%s\nA new row needs the trait Level%d.", file, diff, FeatureLevel)
+			t.Errorf("the table of actions differs from %s (-released +now):\n%s\n"+
+				"A new row must declare a level that is not released. %s", file, diff, seeOpenLevel)
 		}
 	}
 }

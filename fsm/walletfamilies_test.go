@@ -11,8 +11,13 @@ import (
 )
 
 func TestTheFamiliesOfAReleasedLevelAreFrozen(t *testing.T) {
-	if got := fsm.Families(2); !slices.Equal(got, []fsm.Family{fsm.Ethereum, fsm.Bitcoin}) {
-		t.Errorf("feature level 2 has %v: a new family needs the open level", got)
+	for level, want := range map[uint32][]fsm.Family{
+		2: {fsm.Ethereum, fsm.Bitcoin},
+		3: {fsm.Ethereum, fsm.Bitcoin, fsm.Tron, fsm.Solana},
+	} {
+		if got := fsm.Families(level); !slices.Equal(got, want) {
+			t.Errorf("feature level %d has %v: a new family needs a level that is not released", level, got)
+		}
 	}
 }
 

@@ -10,18 +10,20 @@ read -r number commit level < <(newest_release)
 source=$(released_source "$commit")
 stored=cmd/conclave/testdata/release-${commit:0:8}
 entries=fsm/testdata/release-${commit:0:8}/entries.cbor.gz
-interfaces=cmd/conclave/testdata/interfaces
 
-go test -vet=off -run '^TestTheOpenLevelFollowsTheNewestRelease$' ./cmd/e2e/releases
+# close_list DIRECTORY EXTENSION moves the lines that the release had in its list "unreleased" to a list with its number.
+close_list() {
+  local closed=$1/$number.$2 open=$1/unreleased.$2
+  [ -e "$closed" ] || cp "$source/$open" "$closed"
+  LC_ALL=C comm -13 "$closed" "$open" >"$open.later"
+  mv "$open.later" "$open"
+}
+
 [ -e "$stored" ] || cmd/conclave/testdata/write-corpus.sh "$program" "$stored"
 [ -e "$entries" ] || scripts/replay.sh corpus "$entries"
-go test -vet=off -run 'OfAReleasedLevel' ./fsm -freeze
-if [ ! -e "$interfaces/$number.txt" ]; then
-  cp "$source/$interfaces/unreleased.txt" "$interfaces/$number.txt"
-  LC_ALL=C comm -13 "$interfaces/$number.txt" "$interfaces/unreleased.txt" >"$interfaces/later"
-  mv "$interfaces/later" "$interfaces/unreleased.txt"
-fi
-touch "scripts/schema/testdata/level-$((level + 1)).schema"
+go test -vet=off -run 'OfAReleasedLevel' ./fsm -freeze "$level"
+close_list cmd/conclave/testdata/interfaces txt
+close_list scripts/schema/testdata schema
 
 for file in $(find "$stored" "$entries" fsm/testdata/level-"$level".* -type f | LC_ALL=C sort); do
   grep -q "  $file\$" scripts/corpus.sum || sha256sum "$file" >>scripts/corpus.sum

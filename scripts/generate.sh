@@ -13,5 +13,5 @@ git ls-files -z --deduplicate '*.proto' '*.pb.go' '*/openapi.json' | xargs -0 sh
 # These tests write the files that they otherwise compare. They still fail if something that is released has changed.
 export CONCLAVE_GENERATE=1
 go test -vet=off -count=1 -run '^TestThePrometheusRulesAreCurrent$' ./vault/health/alert # the alert rules for Prometheus
-go test -vet=off -count=1 ./scripts/schema                                        # the stored fields of the open feature level
+go test -vet=off -count=1 ./scripts/schema                                        # the messages and files that are not released
 go test -vet=off -count=1 -run '^(TestTheReferenceIsCurrent|TestInterfacesOnlyGrow)$' ./cmd/conclave # docs/reference, the interface list

@@ -14,6 +14,8 @@ seed=${CONCLAVE_SEED:-1}
 
 # These tests measure, or search through millions of states.
 skip='TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests'
+# This one falsifies counters that no snapshot holds, so no build can replay its entries.
+skip+='|TestNoFullTableStopsAWayOut'
 # These apply the same few commands many thousand times, and take longer than all others together.
 repetitive='TestNothingRevokedComesBack|TestOnlyAResumptionGivesAUseBack|TestAGrantEndsWithItsCertificate|TestOneIdentityLeavesRoomForOthers'
 repetitive+='|TestOnlyTheLastUrgentRequestsAreRemembered|TestMoreRestrictionsThanTheTableHolds|TestAThiefWhoIsShutOutKeepsNoPlaces'

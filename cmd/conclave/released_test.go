@@ -134,6 +134,9 @@ func dataDirectoryServes(s *shell, release releases.Release) {
 	s.serve()
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
 	s.keysWork()
+	if release.Level >= 3 {
+		s.level3Works()
+	}
 	if release.Level >= 2 {
 		s.level2Works()
 	}
@@ -156,8 +159,12 @@ func backupRestores(s *shell, release releases.Release) {
 	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
 	s.serve()
 	s.keysWork()
+	if release.Level >= 3 {
+		s.releaseWallets(level3Wallets)
+		s.level3Works()
+	}
 	if release.Level >= 2 {
-		s.releaseWallets()
+		s.releaseWallets(ethereumWallets)
 		s.level2Works()
 	}
 }

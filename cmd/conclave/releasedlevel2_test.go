@@ -71,7 +71,7 @@ func (s *shell) backupState() *fsm.State {
 	}
 	secret, err := ceremony.Combine(shares, m.Master.Commitments, int(m.Master.Threshold))
 	s.check(err)
-	key, err := ceremony.BackupKey(secret, m.Cluster, m.Master.Generation, false)
+	key, err := ceremony.BackupKey(secret, m.Cluster, m.Master.Generation, m.Master.PostQuantum())
 	s.check(err)
 	content, err := file.Content(key)
 	s.check(err)
@@ -81,9 +81,9 @@ func (s *shell) backupState() *fsm.State {
 }
 
 // releaseWallets ends the hold that a restore puts on wallets. Their rules name no approvers, so the custodians approve.
-func (s *shell) releaseWallets() {
+func (s *shell) releaseWallets(names []string) {
 	const needsApproval = 5
-	for _, name := range ethereumWallets {
+	for _, name := range names {
 		id := strings.Split(s.exits(needsApproval, "wallet release "+name+" --reason test -o json"), `"`)[3]
 		for _, custodian := range []string{"alice", "bob"} {
 			s.run("request approve " + id + " --identity custodians/" + custodian + ".identity")

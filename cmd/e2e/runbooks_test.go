@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
+	"github.com/conclave-vault/conclave/fsm"
 )
 
 // TestRunbooks plays what operators do on bad days, on one cluster: an upgrade and the way back, a datacenter that burns, a machine that is replaced.
@@ -42,10 +43,10 @@ func swap(command []string, was, is string) []string {
 	return command
 }
 
-// released forms a cluster with the program of the latest release, and returns that program too.
+// released forms a cluster with the latest release that leaves a level to raise, and returns its program too.
 func released(t *testing.T) (*ownCluster, string) {
 	t.Helper()
-	old, err := releases.Newest().Program(t.Context())
+	old, err := releases.NewestBelow(fsm.FeatureLevel).Program(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,32 +1,25 @@
 package schema_test
 
 import (
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 )
 
-// released is the newest feature level that a release has shipped. Its file, and those before it, are never regenerated.
+// open names the file that lists what was added since the newest release. The files of releases are never regenerated.
 // When you rename or move a Go declaration, change that name in them by hand, and nothing else.
-const released = fsm.FeatureLevel - 1
+const open = "unreleased"
 
-// TestMessagesAndFilesKeepTheirShape compares the source with testdata/level-N.schema, which lists what level N added.
+// TestMessagesAndFilesKeepTheirShape compares the source with testdata/RELEASE.schema, which lists what a release added.
 func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
 	added := describe(t)
-	for level := 1; level <= released; level++ {
-		lines := read(t, level)
-		if len(lines) == 0 {
-			t.Fatalf("%s is missing or empty", file(level))
-		}
-		for _, line := range lines {
+	for _, release := range releases.Upgradable() {
+		for _, line := range read(t, release.Number) {
 			if !added[line] {
-				t.Errorf("level %d is released, and this was changed or removed:\n\t%s", level, line)
+				t.Errorf("release %s has this, and it was changed or removed:\n\t%s", release.Number, line)
 			}
 			delete(added, line)
 		}
@@ -36,7 +29,6 @@ func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
 		got = append(got, line)
 	}
 	slices.Sort(got)
-	const open = fsm.FeatureLevel
 	if os.Getenv("CONCLAVE_GENERATE") != "" && !t.Failed() {
 		if err := os.WriteFile(file(open), []byte(strings.Join(append(got, ""), "\n")), 0o644); err != nil {
 			t.Fatal(err)
@@ -55,12 +47,12 @@ func TestMessagesAndFilesKeepTheirShape(t *testing.T) {
 	}
 }
 
-func file(level int) string { return fmt.Sprintf("testdata/level-%d.schema", level) }
+func file(release string) string { return "testdata/" + release + ".schema" }
 
-func read(t *testing.T, level int) []string {
+func read(t *testing.T, release string) []string {
 	t.Helper()
-	text, err := os.ReadFile(file(level))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	text, err := os.ReadFile(file(release))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })

@@ -154,6 +154,83 @@ point() {
 point ES256 >corpus/tang/request.json
 point ECMR | openssl dgst -sha256 -binary | basenc --base64url | tr -d '=\n' >corpus/tang/thumbprint
 https "tang/db1/rec/$(cat corpus/tang/thumbprint)" --data-binary @corpus/tang/request.json >corpus/tang/reply.json
+conclave tang update db1 --from 127.0.0.0/8 >/dev/null
+
+# Tron and Solana transactions name their sender, so these wallets come from BIP-39's first test phrase. Each pays 1.5 coins.
+echo "$(printf 'abandon %.0s' {1..11})about" >$wallets/phrase
+# The Tron transaction expired in 2025, so it gets the same warning on any date.
+printf %s 0a0200012208010101010101010140e0fcb2f4ac335a67080112630a2d747970652e676f6f676c65617069732e636f6d2f70726f746f636f6c \
+  2e5472616e73666572436f6e747261637412320a1541c8599111f29c1e1e061265b4af93ea1f274ad78a1215417e5f4552091a69125d5dfcb7b8c2659029395bdf \
+  18e0c65b7080a8aff4ac33 >$wallets/tron.tx
+# The header, the sender, the recipient, the System program, a block hash, and one transfer.
+printf '01000103%s%064d%064d%064d%s' F036276246A75B9DE3349ED42B15E232F6518FC20F5FCD4F1D64E81F9BD258F7 11 0 22 \
+  01020200010C02000000002F685900000000 | basenc -d --base16 | base64 -w0 >$wallets/solana.tx
+for coin in tron:TRX solana:SOL; do
+  chain=${coin%:*}
+  cat >"$wallets/$chain.yaml" <<EOF
+period: 366d
+chains: [{fees: {per_transaction: "2", per_period: "50"}, limits: [{asset: ${coin#*:}, to: any, per_period: "2"}]}]
+EOF
+  conclave wallet import "$chain" --chain "$chain" --rules "$wallets/$chain.yaml" --phrase-file $wallets/phrase --class lasting >/dev/null
+done
+
+# A wallet with address lists. The recipient of denied.tx is on both of them.
+cat >$wallets/listed.yaml <<EOF
+period: 366d
+deny_lists: [sanctions]
+stop_after_refusals: 5
+chains:
+  - chain_id: 1
+    fees: {per_transaction: "0.02", per_period: "1"}
+    limits: [{asset: ETH, to: any, allow_lists: [customers], per_period: "20", per_client: "10", per_destination: "5"}]
+EOF
+cp $wallets/pay.json $wallets/listed.tx
+jq '.nonce = 1 | .to = "0x" + "6" * 40' $wallets/pay.json >$wallets/denied.tx
+jq -r .to $wallets/{listed,denied}.tx >$wallets/customers.txt
+jq -r .to $wallets/denied.tx >$wallets/sanctions.txt
+conclave wallet set-address-list customers --kind allow --chain ethereum --file $wallets/customers.txt
+conclave wallet set-address-list sanctions --kind deny --chain ethereum --file $wallets/sanctions.txt
+conclave wallet create listed --chain ethereum --rules $wallets/listed.yaml --class lasting >/dev/null
+for name in tron solana listed; do
+  conclave wallet sign $name --transaction $wallets/$name.tx --withdrawal-id w1 >$wallets/$name.signed
+done
+
+# A multisig wallet. The other key is the first of BIP-32's test vectors, and the custodians approve the descriptor.
+wallet multisig bitcoin --script multisig
+other=xpub661MyMwAqRbcFtXgS5sYJABqqG9YLmC4Q1Rdap9gSE8NqtwybGhePY2gZ29ESFjqJoCu1Rupje8YtGqsefD265TMg7usUDFdp6W1EGMcet8
+echo "descriptor: 'wsh(sortedmulti(2,$(conclave wallet address multisig --xpub)/<0;1>/*,$other/<0;1>/*))'" >>bitcoin.yaml
+conclave wallet set-rules multisig --rules bitcoin.yaml || [ $? -eq 5 ]
+request=$(conclave request list --field items.0.id)
+for name in alice bob; do conclave request approve "$request" --identity $name.identity >/dev/null; done
+conclave wallet set-rules multisig --rules bitcoin.yaml >/dev/null
+conclave wallet address multisig --field address >$wallets/multisig.address
+
+# An object that keeps its identifier from another KMIP server. Each ciphertext is the body of the request that opens it.
+jq -nc --arg secret "$(openssl rand -hex 32)" \
+  '{id: "moved-1", $secret, type: "symmetric-key", state: "active", attributes: [{name: "Name", value: "moved"}]}' >corpus/kmip/import.json
+conclave kmip folder kmip/nas --unique-names
+conclave kmip import corpus/kmip/import.json --folder kmip/nas
+for mode in cbc:1 gcm:9; do
+  post api/v1/objects/kmip/nas/moved-1:encrypt "{\"mode\": ${mode#*:}, \"data\": \"$message\"}" |
+    jq -c "{mode: ${mode#*:}, data, iv}" >"corpus/kmip/${mode%:*}.ciphertext"
+done
+
+# Refused signatures, a decoy that was used, a copy for a cloud, and settings of feature level 3.
+create refused ed25519
+conclave sign refused $made/message --out $made/refused.sig
+conclave key revoke refused --reason key-compromise --refuse-signatures --yes >/dev/null
+create bait aes-256-gcm
+conclave key update bait --decoy >/dev/null
+conclave encrypt bait $made/message >/dev/null
+conclave key create copied --algorithm aes-256-gcm --class lasting --exportable >/dev/null
+openssl genpkey -quiet -algorithm RSA -pkeyopt rsa_keygen_bits:3072 | openssl pkey -pubout -outform DER >cloud.der
+conclave key export copied --for aws --to cloud.der --fingerprint "$(sha256sum cloud.der | cut -c -64)" --out cloud.bin \
+  --destination arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
+post v1/sys/mounts/shop '{"type": "transit", "options": {"class": "lasting"}}'
+jq '{keys: [. + {kid: "1"}]}' corpus/tang/request.json >jwks.json
+conclave provider add k8s --preset kubernetes --issuer "https://$CONCLAVE_ADDR" --audience conclave --jwks-file jwks.json
+conclave passkey address https://vault.example.com
+conclave export --policy >corpus/policy.yaml
 
 # A node that has no backup saves one when it starts. Then come an object and a key that only the increment has, and a restriction that
 # only the file of restrictions has.

@@ -46,6 +46,16 @@ func parse(table string) (rows []Release) {
 // Newest returns the last release.
 func Newest() Release { return All[len(All)-1] }
 
+// NewestBelow returns the last release that lacks a feature level, which must be at least 1.
+func NewestBelow(level uint32) (newest Release) {
+	for _, r := range All {
+		if r.Level < level {
+			newest = r
+		}
+	}
+	return newest
+}
+
 // Upgradable returns the releases whose clusters are upgraded node by node, oldest first. Each of them has a corpus.
 func Upgradable() []Release {
 	return slices.DeleteFunc(slices.Clone(All), func(r Release) bool { return r.Format == 0 })

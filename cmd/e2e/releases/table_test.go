@@ -16,9 +16,9 @@ import (
 
 const root = "../../.."
 
-func TestTheOpenLevelFollowsTheNewestRelease(t *testing.T) {
-	if r := releases.Newest(); fsm.FeatureLevel != r.Level+1 {
-		t.Errorf("release %s froze level %d, so fsm.FeatureLevel must be %d; see README.md", r.Number, r.Level, r.Level+1)
+func TestAtMostOneLevelIsOpen(t *testing.T) {
+	if r := releases.Newest(); fsm.FeatureLevel != r.Level && fsm.FeatureLevel != r.Level+1 {
+		t.Errorf("release %s froze level %d, so fsm.FeatureLevel must be that or the next; see README.md", r.Number, r.Level)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestEveryReleaseHasItsCorpus(t *testing.T) {
 			"fsm/testdata/" + r.Corpus() + "/entries.cbor.gz",
 			fmt.Sprintf("fsm/testdata/level-%d.schema", r.Level),
 			fmt.Sprintf("fsm/testdata/level-%d.actions", r.Level),
-			fmt.Sprintf("scripts/schema/testdata/level-%d.schema", r.Level),
+			"scripts/schema/testdata/" + r.Number + ".schema",
 		} {
 			if _, err := os.Stat(filepath.Join(root, file)); err != nil {
 				t.Errorf("release %s is not frozen; see README.md: %v", r.Number, err)

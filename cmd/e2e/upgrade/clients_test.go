@@ -36,6 +36,7 @@ func (s *contents) everyday(name string, cli, other shell) {
 		log prove NAME/signs --out NAME.proof
 		backup save NAME.backup`))
 	cli.as("app").ok(named("sign NAME/signs --in message"))
+	cli.ok(named("key update NAME/signs --remove-user app")) // the list of grants shows this access, and must not change
 	cli.exits(10, "", named("key create NAME/signs --algorithm ecdsa-p256"))
 	cli.exits(3, "", named("key get NAME/absent"))
 	cli.exits(9, "", named("verify NAME/signs --in NAME.log --signature-file NAME.signature"))

@@ -22,6 +22,7 @@ type cluster struct {
 	t        *testing.T
 	dir      string
 	release  releases.Release
+	hsm      string
 	old, new shell // the administrator, with each command line
 	nodes    []*node
 	api      *client.Client // fails over between all nodes
@@ -77,6 +78,7 @@ func (c *cluster) dev(s shell, flags ...string) process {
 func releasedCluster(t *testing.T, release releases.Release, hsm string) *cluster {
 	t.Helper()
 	c := newCluster(t, release)
+	c.hsm = hsm
 	c.dev(c.old, "--hsm", hsm).stop(t)
 	for _, n := range c.nodes {
 		addrs := append([]string{n.API, n.Cluster, n.Gossip}, strings.Fields(n.KMIP)...)

@@ -58,6 +58,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	if c.release.Level >= 2 {
 		s.fillLevel2()
 	}
+	if c.release.Level >= 3 {
+		s.fillLevel3()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -194,10 +197,13 @@ func (s *contents) intact() {
 		if s.release.Level >= 2 {
 			s.level2Works(n)
 		}
+		if s.release.Level >= 3 {
+			s.level3Works(n)
+		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
-	for _, command := range listings {
-		if diff := cmp.Diff(s.listed[command], decode[document](s.old, command), ignore); diff != "" {
+	for command, listed := range s.listed {
+		if diff := cmp.Diff(listed, decode[document](s.old, command), ignore); diff != "" {
 			s.t.Errorf("conclave %s has changed:\n%s", command, diff)
 		}
 	}

@@ -2,8 +2,9 @@
 // earlier one. It has no code of its own.
 //
 // The released program, built from git history by package releases, forms a cluster of three processes and fills it. The nodes are
-// then upgraded one by one under load, one is rolled back, and the feature level is raised. After every step the same checks run on
-// every node, and both command lines are used against the cluster. All of this runs once on the embedded token and once on SoftHSM.
+// then upgraded one by one under load, one is rolled back, and the feature level is raised if this build has a newer one.
+// After every step the same checks run on every node, and both command lines are used against the cluster.
+// All of this runs once on the embedded token and once on SoftHSM.
 //
 // No key reaches the state "destroyed" here, because the shortest wait before a destruction is 24 hours. The replay of destructions
 // is covered by the corpus in fsm.

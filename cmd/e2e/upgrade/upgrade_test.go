@@ -136,13 +136,20 @@ func (u *upgrade) advises(cli shell, level uint32) {
 	}
 }
 
+// sameLevel reports whether the release has this build's feature level. Nothing then ends the rollback.
+func (c *cluster) sameLevel() bool { return c.release.Level == fsm.FeatureLevel }
+
+// cannotRaise expects a refusal, unless there is no level to raise to.
 func (u *upgrade) cannotRaise(cli shell, code int, says string, flags ...string) {
 	u.t.Helper()
+	if u.sameLevel() {
+		code, says = 0, "already at feature level"
+	}
 	u.advises(cli, 0)
 	cli.exits(code, says, "level raise", flags...)
 }
 
-// raise takes one step for each level, so more than one if the upgrade has skipped a release.
+// raise takes one step for each level that the release lacks, which may be none.
 func (u *upgrade) raise() {
 	for level := u.release.Level + 1; level <= fsm.FeatureLevel; level++ {
 		u.advises(u.new, level)
@@ -152,17 +159,23 @@ func (u *upgrade) raise() {
 	}
 	u.advises(u.new, 0)
 	u.new.exits(0, "already at feature level", "level raise")
-	u.check("the level is raised", fsm.FeatureLevel)
+	u.check("the cluster is at the newest level", fsm.FeatureLevel)
 	u.everyday("raised", u.old, u.new)
 	u.load.paused(u.sameAnswers)
 	u.new.ok("backup verify released.backup\nbackup verify raised.backup")
 }
 
 // startTheReleaseAgain makes the mistake of a rollback after the raise. Here the raise is in the node's snapshots. TestRunbooks in
-// cmd/e2e has it in the log.
+// cmd/e2e has it in the log. If there was no level to raise, the rollback must still work.
 func (u *upgrade) startTheReleaseAgain() {
 	n := u.nodes[0]
 	u.snapshotAfter(n, u.applied())
+	if u.sameLevel() {
+		u.install(n, u.old, "")
+		u.check("n1 is rolled back after all nodes were upgraded", fsm.FeatureLevel)
+		u.install(n, u.new, "")
+		return
+	}
 	u.restartable(n)
 	n.server.stop(u.t)
 	u.start(n, u.old, "")
@@ -172,16 +185,20 @@ func (u *upgrade) startTheReleaseAgain() {
 	u.check("the release refused a raised directory, and the new program took it back", fsm.FeatureLevel)
 }
 
-// joinTheRelease tries to add a node that is too old. The same token and directory work once it is upgraded.
+// joinTheRelease adds a node that runs the release. If the release lacks the cluster's level, the node is refused, and
+// the same token and directory work once it is upgraded.
 func (u *upgrade) joinTheRelease() {
 	n := u.spare("late", "join: {token_file: late.token}\n")
 	u.new.ok("node token late --out late.token")
-	spawn(u.old, "server", "--config", "late.yaml").refuses(u.t, "upgrade this node")
-	if got := len(u.status().GetNodes()); got != len(u.nodes) {
-		u.t.Fatalf("the cluster has %d nodes after a refused join", got)
+	n.server = spawn(u.old, "server", "--config", "late.yaml")
+	if !u.sameLevel() {
+		n.server.refuses(u.t, "upgrade this node")
+		if got := len(u.status().GetNodes()); got != len(u.nodes) {
+			u.t.Fatalf("the cluster has %d nodes after a refused join", got)
+		}
+		n.server = spawn(u.new, "server", "--config", "late.yaml")
 	}
 	u.nodes = append(u.nodes, n)
-	n.server = spawn(u.new, "server", "--config", "late.yaml")
 	u.digestsAgree()
 }
 
@@ -234,7 +251,9 @@ func devRaisesItsCluster(t *testing.T, release releases.Release) {
 	}
 	dev.stop(t)
 
-	c.dev(c.new).says(t, "raised the feature level")
+	if output := c.dev(c.new).Output(); strings.Contains(output, "raised the feature level") == c.sameLevel() {
+		t.Errorf("from level %d to level %d, it says:\n%s", release.Level, fsm.FeatureLevel, output)
+	}
 	c.digestsAgree()
 	for _, n := range c.nodes {
 		must(t, decrypts(t.Context(), n.api))
