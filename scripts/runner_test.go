@@ -206,6 +206,8 @@ func TestOnlyAPassWithTheSameSeedClearsAFailure(t *testing.T) {
 	for _, args := range []string{"--seed=7", "--seed 2", ""} {
 		outputHas(t, s.runs(t, runner+args+" product", "product exit 1"), `test.sh --seed 7 product\n`)
 	}
+	s.bash(t, `echo "product 0 passed 1 1 $(date -u +%FT%TZ)" >scripts/test/results.txt`) // another machine's, with another seed
+	s.runs(t, runner+"product", "product exit 1")
 	s.runs(t, "echo 'echo it: NOT RUN' >../product.sh; "+runner+"product", "product exit 1")
 	s.runs(t, "rm ../product.sh; "+runner+"product", "product exit 0")
 }
@@ -220,7 +222,11 @@ func TestAnInterruptedRunContinues(t *testing.T) {
 	s := slowSandbox(t)
 	s.add(t, "../suite.sh", "rm ../suite.sh; echo >../started; exec sleep 9999")
 	s.runs(t, "mkfifo ../started; "+runner+"due & read <../started; kill $!; wait $!", "program suite exit 130")
+	s.onANewMachine(t, "{ $4 = 0 }") // durations order the parts that never ran
 	s.runs(t, runner+"due", "suite product fixed exit 0")
+	s.add(t, "../suite.sh", "echo 'panic: boom'; echo >../started; exec sleep 9999")
+	s.runs(t, runner+"suite & read <../started; kill $!; wait $!", "suite exit 130")
+	s.plans(t, "after it was interrupted with a failure printed", "due", "suite")
 }
 
 func TestAReleaseRefusesWhileAPartIsDue(t *testing.T) {

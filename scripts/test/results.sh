@@ -3,10 +3,13 @@
 committed=scripts/test/results.txt
 own=$(go env GOCACHE)/conclave-results.txt
 
-# results prints the newest line of each part. A line whose date is in the future loses, so that a wrong clock hides no failure.
+lines() { { cat "$committed" "$own" 2>/dev/null || true; } | tr -d '\r' | awk 'NF == 6 && /^[a-z]/'; }
+
+# results prints the newest line of each part, except that only a pass with the same seed replaces a failure.
+# A date in the future counts as the oldest, so that a wrong clock hides nothing.
 results() {
-  { cat "$committed" "$own" 2>/dev/null || true; } | tr -d '\r' | awk -v now="$(date -u +%FT%TZ)" '
-    NF == 6 && /^[a-z]/ { if ($6 > now) $6 = "-"; if ($6 >= date[$1]) { date[$1] = $6; line[$1] = $0 } }
+  lines | awk -v now="$(date -u +%FT%TZ)" '$6 > now { $6 = "-" } 1' | LC_ALL=C sort -s -k 6,6 | awk '
+    !failed[$1] || $5 == failed[$1] && $3 ~ /passed|FAILED/ { line[$1] = $0; failed[$1] = $3 == "FAILED" ? $5 : "" }
     END { for (name in line) print line[name] }'
 }
 
