@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -25,6 +26,8 @@ const (
 type SnapshotFiles struct {
 	*raft.FileSnapshotStore
 	dir string
+	// changing is held while a snapshot is finished or removed, so that none disappears before its sum is written.
+	changing sync.Mutex
 }
 
 // OpenSnapshots opens the snapshots in a data directory. It removes those that were never finished, which a process leaves that ends while it takes one or is sent one, and
@@ -83,6 +86,8 @@ func (s *SnapshotFiles) check(id string, sealer Sealer) error {
 
 // Remove deletes a snapshot. It is renamed first, so that a crash leaves it whole or unfinished, and never damaged.
 func (s *SnapshotFiles) Remove(id string) error {
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	path := filepath.Join(s.dir, id)
 	if err := os.Rename(path, path+unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) { // raft removes old ones too
 		return err
@@ -98,26 +103,32 @@ func (s *SnapshotFiles) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, err
 	}
-	return &fileSink{SnapshotSink: sink, dir: s.dir}, nil
+	return &fileSink{SnapshotSink: sink, files: s}, nil
 }
 
 type fileSink struct {
 	raft.SnapshotSink
-	dir   string
+	files *SnapshotFiles
 	ended bool
 }
 
 // Close may come twice, and after Cancel.
 func (s *fileSink) Close() error {
+	s.files.changing.Lock()
+	defer s.files.changing.Unlock()
 	if err := s.SnapshotSink.Close(); err != nil || s.ended {
 		return err
 	}
 	s.ended = true
-	text, err := os.ReadFile(filepath.Join(s.dir, s.ID(), metaFile))
+	dir := filepath.Join(s.files.dir, s.ID())
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil // raft's Close has removed it at once, because it keeps enough newer ones
+	}
+	text, err := os.ReadFile(filepath.Join(dir, metaFile))
 	if err != nil {
 		return err
 	}
-	return WriteWhole(filepath.Join(s.dir, s.ID(), sumFile), []byte(sumOf(text)))
+	return WriteWhole(filepath.Join(dir, sumFile), []byte(sumOf(text)))
 }
 
 func (s *fileSink) Cancel() error {
