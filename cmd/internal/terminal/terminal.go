@@ -72,7 +72,8 @@ func (d *device) Write(b []byte) (int, error) { return d.out.Write(b) }
 func open(question string) (*device, error) {
 	tty, err := openDevice()
 	if err != nil {
-		return nil, kind.New(kind.InvalidArgument, "there is no terminal to ask on: "+question, map[string]string{kind.MetaTry: "give a file or a file descriptor instead (see --help)"})
+		return nil, kind.New(kind.InvalidArgument, "there is no terminal to ask on: "+question,
+			map[string]string{kind.MetaTry: "run it at a terminal; for a secret, you can give a file or a file descriptor instead (see --help)"})
 	}
 	return tty, nil
 }
