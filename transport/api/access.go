@@ -162,10 +162,12 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 				return fsm.SetKeyClass{Name: fsm.KeyName(key.GetName()), Class: key.GetClass(), Reason: reason}, nil
 			}
 		}
-		p, err := s.vault.Uses.Replay(ctx, c, vault.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince())}, change, r.GetPageToken())
+		f := vault.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince()), Summary: r.GetSummary()}
+		f.Version = r.GetVersion()
+		p, err := s.vault.Uses.Replay(ctx, c, f, change, r.GetPageToken())
 		return &vaultpb.ReplayUsesReply{
 			Items: each(p.Lines, useLineToPB), NextPageToken: p.Next, Index: p.Index, UsedGrants: p.Grants, Needs: each(p.Needs.Rules, approvalToPB),
-			Unanswered: each(p.Unanswered, unansweredToPB),
+			Unanswered: each(p.Unanswered, unansweredToPB), Version: f.Version, CountedSince: stamp(fsm.TimeOf(p.CountedSince)),
 		}, err
 	})
 }

@@ -63,7 +63,8 @@ func (v *visit) keyChart(name string) (*chart, error) {
 		return nil, err
 	}
 	c := newChart(week, time.Now())
-	if _, err := v.readUses(&vaultpb.ListUsesRequest{Key: name, Since: timestamppb.New(c.since)}, c, func(*vaultpb.Use) {}); err != nil {
+	q := &vaultpb.ListUsesRequest{Key: name, Since: timestamppb.New(c.since), Summary: true}
+	if _, err := v.readUses(q, c, func(*vaultpb.Use) {}); err != nil {
 		c.Unread = true
 		c.misses(message(err))
 	}

@@ -3,6 +3,7 @@ package incident
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -76,8 +77,8 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 		defer cancel()
 	}
 	since := cmp.Or(req.GetSince(), timestamppb.New(a.now.Add(-lookBack)))
-	uses, err := a.Uses(ctx, &vaultpb.ReplayUsesRequest{Key: key.GetName(), Since: since}, func() {})
-	reply.Uses, reply.UsesMissing = uses.GetItems(), uses.GetUnanswered()
+	uses, err := a.Uses(ctx, &vaultpb.ReplayUsesRequest{Key: key.GetName(), Version: req.GetVersion(), Since: since, Summary: true}, func() {})
+	reply.Uses, reply.UsesMissing, reply.UsesCountedSince = uses.GetItems(), uses.GetUnanswered(), uses.GetCountedSince()
 	if more := len(reply.GetUses()) - maxUses; more > 0 {
 		reply.Uses, err = reply.Uses[:maxUses], fmt.Errorf("%d less frequent lines are left out; ReplayUses has all of them", more)
 	}
@@ -114,6 +115,10 @@ func (a Analyst) Uses(ctx context.Context, req *vaultpb.ReplayUsesRequest, progr
 		if err != nil {
 			return nil, err
 		}
+		if page.GetVersion() != req.GetVersion() {
+			return nil, errors.New("the node's release cannot tell versions apart here; upgrade it, or ask about the whole key")
+		}
+		all.CountedSince = page.GetCountedSince()
 		for _, sum := range page.GetItems() {
 			alike := [6]string{sum.GetPrincipal(), sum.GetAction(), sum.GetKey(), sum.GetAddress(), sum.GetNode(), sum.GetRefused()}
 			if line := lines[alike]; line != nil {

@@ -41,6 +41,9 @@ func withRecord(spans []span, e *Entry) []span {
 	}
 	s := &spans[len(spans)-1]
 	s.End, s.AnyKey = e.Sequence+1, s.AnyKey || e.ofAnyKey()
+	if e.Kind == KindSegment || e.Kind == KindStart { // no query wants these
+		return spans
+	}
 	s.Earliest, s.Latest = min(s.Earliest, e.from().UnixNano()), max(s.Latest, e.Time.UnixNano())
 	for _, bit := range keyBits(e.KeyID) {
 		s.Keys[bit/8] |= 1 << (bit % 8)

@@ -120,6 +120,9 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 			ask := func(ctx context.Context, q *vaultpb.ListUsesRequest, opts ...grpc.CallOption) (*vaultpb.ListUsesReply, error) {
 				reply, err := list(ctx, q, opts...)
 				missing = reply.GetUnanswered()
+				if err == nil && q.GetVersion() != 0 { // nodes up to release 0.4 ignore it
+					reply.Items = slices.DeleteFunc(reply.Items, func(u *vaultpb.Use) bool { return u.GetKey() != "" && u.GetVersion() != q.GetVersion() })
+				}
 				return reply, err
 			}
 			err = cli.PrintList(cmd, e, &pages, ask, query, useTable)
@@ -130,6 +133,7 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 		},
 	}
 	c.Flags().StringVar(&query.Key, "key", "", "only uses of this key")
+	c.Flags().Var(cli.VersionNumber{Into: &query.Version}, "version", "only uses of this version of --key")
 	c.Flags().StringVar(&query.Node, "node", "", "only uses on this node")
 	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
 	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)

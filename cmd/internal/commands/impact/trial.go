@@ -64,7 +64,7 @@ func (t Trial) Show(ctx context.Context, e *cli.Env, c *client.Client, req *vaul
 	if len(reply.GetItems()) == 0 && !e.Structured() {
 		return nil
 	}
-	return e.ShowItems(cli.Message(reply.ProtoReflect()).Without("used_grants", "next_page_token"), refusedTable)
+	return e.ShowItems(cli.Message(reply.ProtoReflect()).Without("used_grants", "next_page_token", "version", "counted_since"), refusedTable)
 }
 
 func countOf(uses *vaultpb.ReplayUsesReply) (n uint64) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,7 +86,8 @@ type response struct {
 	key      *vaultpb.Key
 	reason   string
 	occurred *timestamppb.Timestamp
-	refuse   bool // the signatures of the compromised versions
+	refuse   bool   // the signatures of the compromised versions
+	version  uint32 // whose uses are shown; 0: all
 	analyst  incident.Analyst
 	steps    []any
 	unknown  []string          // what could not be read, so the steps may be incomplete
@@ -95,10 +98,11 @@ func incidentCommand(e *cli.Env) *cobra.Command {
 	var back impact.Trial
 	var reason, occurred string
 	var refuse bool
+	var version uint32
 	c := keyArg(e, "incident", "Respond to a key compromise: review uses, suspend, record, rotate, rewrap", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
-		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason, refuse: refuse}
+		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason, refuse: refuse, version: version}
 		if in.occurred, err = cli.ParseTime("occurred", occurred); err != nil {
 			return err
 		}
@@ -116,6 +120,8 @@ func incidentCommand(e *cli.Env) *cobra.Command {
 	c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "estimated `time` of the compromise, in RFC 3339 (default: now)")
 	refuseSignaturesFlag(c, &refuse)
 	back.SinceFlag(c)
+	versionFlag(e, c, &version, "show only the uses of this version; not with --reason, whose steps apply to every version")
+	c.MarkFlagsMutuallyExclusive("version", "reason")
 	e.AsksFirst(c)
 	return c
 }
@@ -127,6 +133,9 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 		return err
 	}
 	in.key, in.twins = reply.GetKey(), reply
+	if in.version != 0 && !slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetVersion() >= in.version }) {
+		return kind.New(kind.NotFound, fmt.Sprintf("key %q has no version %d", name, in.version), nil)
+	}
 	if warning := advice.Unrecognised(in.key, 0); warning != "" {
 		in.env.Say("%s", warning)
 	}
@@ -262,8 +271,18 @@ func (in *response) survey(ctx context.Context, back impact.Trial) cli.Object {
 			_ = in.env.WriteText(strings.ToUpper(title[:1]) + title[1:] + ":\n" + in.env.Look().Table(table).Add(rows) + "\n") // the last table meets the same error
 		}
 	}
-	uses, err := back.Uses(ctx, in.env, in.client, &vaultpb.ReplayUsesRequest{Key: name})
-	part("uses", "who used it since "+cmp.Or(back.Since, impact.LastDays+" ago"), impact.UsedTable, uses, err)
+	what, query := "it", &vaultpb.ReplayUsesRequest{Key: name, Version: in.version, Summary: true}
+	if in.version != 0 {
+		what, record = fmt.Sprint("version ", in.version), record.With("version", uint64(in.version))
+	}
+	uses, err := back.Uses(ctx, in.env, in.client, query)
+	part("uses", "who used "+what+" since "+cmp.Or(back.Since, impact.LastDays+" ago"), impact.UsedTable, uses, err)
+	if at := uses.GetCountedSince(); at != nil {
+		record = record.With("uses_counted_since", at.AsTime())
+		in.env.Say("the counts include these callers' uses since %s; conclave usage list shows single uses", cli.FormatDate(at.AsTime()))
+	} else if err == nil && len(uses.GetItems()) == 0 && !in.env.Structured() {
+		_ = in.env.WriteText("No recorded use since " + cli.FormatDate(query.GetSince().AsTime()) + ".\n\n") // as in part
+	}
 	if len(uses.GetUnanswered()) > 0 { // people keep the record, but not the warnings
 		record = record.With("uses_missing", cli.Message(uses.ProtoReflect()).Get("unanswered"))
 	}
