@@ -181,6 +181,8 @@ type UsedVersion struct {
 	// Operations is how many uses since the last report count for the key's rotation; 0 where nothing counts them, or where blocks do. An entry that is
 	// repeated counts twice: the rotation comes a little earlier.
 	Operations uint64 `cbor:"4,keyasint,omitempty"`
+	// Asked: a caller with the right asked for this very version, and was refused because it is scheduled for destruction.
+	Asked bool `cbor:"5,keyasint,omitempty" level:"4"`
 }
 
 // counts: a number is given only where it may be, and is one.

@@ -35,6 +35,8 @@ type ChangeKey struct {
 	Taints []Taint `cbor:"7,keyasint,omitempty"`
 	// RefuseSignatures is for a compromise: see KeyVersion.SignaturesRefused. It also applies to versions that were reported earlier.
 	RefuseSignatures bool `cbor:"8,keyasint,omitempty" level:"3"`
+	// OverrideInUse is for a destruction: it goes ahead in spite of Class.ProtectInUse. It needs a reason.
+	OverrideInUse bool `cbor:"9,keyasint,omitempty" level:"4"`
 }
 
 func (c ChangeKey) key() KeyName { return c.Name }
@@ -62,7 +64,7 @@ func (c ChangeKey) apply(x *execution) error {
 		}
 	}
 	fit, err := fitting(k, c)
-	if err = cmp.Or(err, c.checkObject(x, k)); err != nil {
+	if err = cmp.Or(err, c.checkObject(x, k), c.checkInUse(x, &k)); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -93,7 +95,8 @@ func (c ChangeKey) replayTransition(r *restore) Taken {
 	if !r.deed.Has(Restricts) || r.state.KeyRecord(c.Name) == nil {
 		return Taken{}
 	}
-	c.Taints = nil // see replayCompromise
+	c.Taints = nil          // see replayCompromise
+	c.OverrideInUse = false // the destruction must be ordered again, and the backup may be of a lower feature level
 	if c.Action == ActionSuspend {
 		r.cannot(c.supersedes(r.execution)...)
 	}
@@ -150,13 +153,14 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		}
 		to, _ := targetOf(c, v)
 		k.Versions[i] = c.revived(x, &k, changed(v, c, to, x.index, x.state.now))
+		protection := c.settleProtection(x, &k, &k.Versions[i])
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.Primary = v.Version
 		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
 			From: v.State.String(), To: k.Versions[i].State.String(), Reason: c.Reason,
-			Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail(),
+			Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail() + protection,
 		})
 	}
 	earlier := c.Action == ActionResume && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Suspended().Index != 0 }) // it may have put the date off

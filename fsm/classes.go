@@ -60,6 +60,9 @@ type Class struct {
 	// CertificateLife is how long what its keys issue can last; zero: DefaultCertificateLife.
 	CertificateLife time.Duration `cbor:"23,keyasint,omitempty"`
 
+	// ProtectInUse is for how long after its last use a version is destroyed only with an override; zero: none is needed. See inuse.go.
+	ProtectInUse time.Duration `cbor:"24,keyasint,omitempty" level:"4"`
+
 	CreatedAt Time   `cbor:"19,keyasint,omitempty"` // zero: built in
 	Revision  uint64 `cbor:"20,keyasint,omitempty"` // index of the last change; 0: built in
 }

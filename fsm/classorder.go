@@ -27,6 +27,8 @@ var controls = []control{
 	{"certificate_life", func(c Class) string { return c.LongestCertificate().String() }, func(is, was Class) bool { return is.LongestCertificate() > was.LongestCertificate() }},
 	{"budget", func(c Class) string { return c.Budget.String() }, func(is, was Class) bool { return is.Budget.lower(was.Budget) }},
 	{"min_destroy_wait", func(c Class) string { return c.MinDestroyWait.String() }, func(is, was Class) bool { return is.MinDestroyWait < was.MinDestroyWait }},
+	{"protect_in_use", func(c Class) string { return c.ProtectInUse.String() },
+		func(is, was Class) bool { return is.ProtectInUse < was.ProtectInUse }},
 	{"approvals", func(c Class) string { return approvalsText(c.Approvals) }, lowerApprovals},
 	{"mfa", func(c Class) string { return fmt.Sprint(c.MFA) }, func(is, was Class) bool { return was.MFA && !is.MFA }},
 	{"lease", func(c Class) string { return string(c.Lease) }, func(is, was Class) bool { return leaseRank(is.Lease) < leaseRank(was.Lease) }},

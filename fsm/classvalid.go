@@ -71,7 +71,7 @@ func validPeriods(c Class) error {
 		what string
 		d    time.Duration
 	}{{"originator period", c.OriginatorPeriod}, {"recipient period", c.RecipientPeriod}, {"rotation period", c.RotateEvery},
-		{"certificate lifetime", c.CertificateLife}} {
+		{"certificate lifetime", c.CertificateLife}, {"protection of versions in use", c.ProtectInUse}} {
 		if p.d != 0 && (p.d < MinPeriod || p.d > MaxPeriod || p.d%time.Millisecond != 0) {
 			return invalid("the %s is %s: it must be whole milliseconds between %s and 100 years, or 0 for none", p.what, p.d, MinPeriod)
 		}

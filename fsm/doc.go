@@ -22,7 +22,7 @@
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
-//	dates and destruction  schedule, duecommand, ending, erasure, tombstone
+//	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone
 //	classes                classes, classcommands, classorder, classvalid
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands

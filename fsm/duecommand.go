@@ -69,6 +69,8 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	switch {
 	case k.Revision != c.Revision || !x.alone && !c.Due.planned(x, k): // a restore repeats it even if the backup has no such date
 		return notDue(c.Due)
+	case c.Kind == DueDestroy && k.holdIfInUse(x, c.Version):
+		return nil
 	case c.Kind == DueRotate:
 		return c.rotate(x, k, "due_at="+stamp(c.At))
 	case c.Kind == DueUses:

@@ -327,6 +327,10 @@ type KeyVersion struct {
 	Aliases [][]byte `cbor:"24,keyasint,omitempty"`
 	// SignaturesRefused: the version is compromised, and verifies no signature or MAC, not even with a warning. It is never taken back.
 	SignaturesRefused bool `cbor:"25,keyasint,omitempty" level:"3"`
+	// Held is set while the destruction has no date because the version is in use.
+	Held *HeldDestruction `cbor:"26,keyasint,omitempty" level:"4"`
+	// InUseOverridden: the destruction was ordered with ChangeKey.OverrideInUse, so nothing holds it.
+	InUseOverridden bool `cbor:"27,keyasint,omitempty" level:"4"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

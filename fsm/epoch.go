@@ -270,14 +270,14 @@ func (k *Key) awaitOrder(x *execution) {
 	next.Versions = slices.Clone(k.Versions)
 	for i := range next.Versions {
 		v := &next.Versions[i]
-		if v.State != StateDestroyScheduled || v.DestroyAt.IsZero() {
+		if v.State != StateDestroyScheduled || (v.DestroyAt.IsZero() && v.Held == nil) {
 			continue
 		}
 		x.emit(Event{
 			Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version, Detail: "destroy_at=" + stamp(v.DestroyAt),
 			Reason: "whether somebody has cancelled its destruction is not known: order it again, or cancel it",
 		})
-		v.DestroyAt, waits = 0, true
+		v.DestroyAt, v.Held, v.InUseOverridden, waits = 0, nil, false, true
 	}
 	if waits {
 		next.Revision = x.index

@@ -419,6 +419,9 @@ func (k *Key) tally(s *State, by int) {
 		if len(v.Blob) > 0 {
 			s.wrapped[v.Generation%2] += by
 		}
+		if v.Held != nil {
+			s.heldDestructions += by
+		}
 		if len(v.Tainted) > 0 {
 			k.report(s, v.Tainted, by)
 			for _, alias := range v.Aliases {

@@ -11,7 +11,7 @@ import (
 // this one: cmd/e2e/releases lists them, and its README says how to open the next.
 // See levelneeds.go for how a command, a field or a rule is put behind a level.
 const (
-	FeatureLevel = 3
+	FeatureLevel = 4
 	oldestLevel  = 1
 )
 

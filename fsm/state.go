@@ -24,7 +24,10 @@ type State struct {
 	leftAvailable uint64
 	drained       int    // derived: how many of nodes are not of the serving set
 	wrapped       [2]int // derived: how many versions are wrapped under the even and the odd generation; there are never more than two
-	tree          Frontier
+
+	heldDestructions int // derived: see Schedule.CountHeld
+
+	tree Frontier
 
 	nodes        sorted[NodeID, *Node]
 	tokens       sorted[string, *JoinToken]
@@ -164,7 +167,8 @@ func newState() *State {
 func (s *State) copy() *State {
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
-		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
+		heldDestructions: s.heldDestructions,
+		byName:           s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),
 	}

@@ -243,7 +243,11 @@ func (c RecordUse) apply(x *execution) error {
 		u.withVersion(used.Version, func(v *VersionUse) {
 			v.LastUsed = max(v.LastUsed, min(used.At, x.state.now))
 			v.Protected.Spent.Operations = min(v.Protected.Spent.Operations+used.Operations, MaxUses)
+			if used.Asked {
+				v.LastAsked = x.state.now
+			}
 		}).put(x.state, k.ID)
+		k.holdIfInUse(x, used.Version)
 	}
 	return nil
 }

@@ -35,6 +35,8 @@ type VersionUse struct {
 	// Protected counts encryptions against the bound of AES-GCM. Of other algorithms it has only what was spent, of all uses that count, and
 	// only under a class that rotates by them.
 	Protected UseAccount `cbor:"3,keyasint,omitzero"`
+	// LastAsked is when UsedVersion.Asked was last reported. In the key's record it would let a caller outdate requests for approval.
+	LastAsked Time `cbor:"4,keyasint,omitempty" level:"4"`
 }
 
 // Ledger answers what a state knows of the uses of keys: budgets, what nodes have in hand of them, and when keys were used.

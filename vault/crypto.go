@@ -350,6 +350,8 @@ func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify ver
 	defer func() {
 		if ok { // the versions that were skipped are not the one that the caller meant
 			policy.ForgetKey(ctx)
+		} else if len(cr.candidates(req)) > 1 {
+			policy.NoteSearch(ctx)
 		}
 		if ok && out.Warning != "" && req.Op == fsm.OpVerify { // only this use of an ended version needs no exception
 			policy.NoteKey(ctx, out.Key, out.Version)

@@ -146,6 +146,8 @@ type Tried struct {
 	Needs   fsm.Needs
 	Key     fsm.Key
 	Index   uint64
+	// NeedsOverride is the text of fsm.State.NeedsOverride, for a caller who may destroy the key.
+	NeedsOverride string
 }
 
 // Check tries a change on a copy of the state, for whoever may see the key. A refusal is an answer and no error: nobody has attempted anything.
@@ -161,6 +163,15 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 		return Tried{}, err
 	}
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
+	if out.Refused == nil && s.DependsOnUses(cmd) != nil {
+		_ = ks.plane.CollectUses(ctx, cmd) // the order itself does not wait for a missing node either
+		if s, err = ks.plane.Current(ctx); err != nil {
+			return Tried{}, err
+		}
+		if why := s.NeedsOverride(s.KeyRecord(cmd.Name), cmd.Version, ks.plane.Clock.Stamp(ctx)); why != nil {
+			out.NeedsOverride = why.Error()
+		}
+	}
 	if out.Refused == nil {
 		var then *fsm.State
 		then, out.Needs, out.Refused = try(ctx, ks.plane, s, c, cmd)

@@ -147,6 +147,10 @@ func (sc *scheduler) execute(ctx context.Context, s *fsm.State, d fsm.Due) error
 		}
 		c.Material = m
 	}
+	if err := sc.plane.CollectUses(ctx, c); err != nil { // a destruction cannot be undone, so it waits for a node that may know of a caller
+		sc.putOff(ctx, d, err)
+		return nil
+	}
 	r, err := sc.plane.Propose(ctx, c)
 	if err != nil {
 		return err

@@ -223,6 +223,9 @@ func New(cfg Config) (*Vault, error) {
 	v.Wallets = wallet.New(v.Control, g)
 	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
 	v.Misuse = misuse.New(v.Control)
+	v.Control.OnCollectUses(func(ctx context.Context, k *fsm.Key) error {
+		return errors.Join(v.Misuse.ReportAsked(ctx), g.ReportUses(ctx, k, v.Control.Tell))
+	})
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}

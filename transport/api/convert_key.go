@@ -107,11 +107,16 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 	if v.Paused() {
 		v.Reason = "suspended (" + v.Suspension.Reason + "); " + v.Reason
 	}
+	var heldFor fsm.InUse
+	if v.Held != nil {
+		heldFor = v.Held.Cause
+	}
 	return datesToPB(&vaultpb.KeyVersion{
 		Version: uint32(v.Version), State: v.State.String(), Reason: v.Reason, CreatedAt: stamp(v.CreatedAt), ActivatedAt: stamp(v.ActivatedAt),
 		ChangedAt: stamp(v.ChangedAt), CompromisedAt: stamp(v.CompromisedAt), OccurredAt: stamp(v.OccurredAt), DestroyAt: stamp(v.DestroyAt),
 		MasterGeneration: v.Generation, MadeInSoftware: v.MadeInSoftware, Origin: originToPB(v), Exportable: v.Exportable, Destruction: destructionToPB(v.Destruction),
 		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
+		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden,
 	}, v.Dates)
 }
 
@@ -137,6 +142,7 @@ func changeFromPB(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
 	return fsm.ChangeKey{
 		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Action: actions[r.GetAction()], Reason: r.GetReason(),
 		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()), RefuseSignatures: r.GetRefuseSignatures(),
+		OverrideInUse: r.GetOverrideInUse(),
 	}
 }
 

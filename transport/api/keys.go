@@ -140,7 +140,7 @@ func (s keysServer) CheckKeyChange(ctx context.Context, r *vaultpb.ChangeKeyRequ
 	return as(ctx, func(c policy.Principal) (*vaultpb.CheckKeyChangeReply, error) {
 		tried, err := s.vault.Keys.Check(ctx, c, changeFromPB(r))
 		if tried.Refused != nil || err != nil {
-			return &vaultpb.CheckKeyChangeReply{Refused: fmt.Sprint(tried.Refused), Index: tried.Index}, err
+			return &vaultpb.CheckKeyChangeReply{Refused: fmt.Sprint(tried.Refused), NeedsOverride: tried.NeedsOverride, Index: tried.Index}, err
 		}
 		return &vaultpb.CheckKeyChangeReply{Needs: each(tried.Needs.Rules, approvalToPB), Key: keyToPB(tried.Key), Index: tried.Index}, nil
 	})

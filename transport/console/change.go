@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
@@ -46,7 +48,8 @@ const anyReason = "to be given"
 type offer struct {
 	keyChange
 	Refused string
-	Factor  bool // it is refused for want of a second one
+	InUse   string // why a destruction needs the override; the other fields then assume it
+	Factor  bool   // it is refused for want of a second one
 	Needs   []string
 	After   *vaultpb.Key // nil: not known
 }
@@ -58,6 +61,11 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		return o, err
 	}
 	reply, err := v.CheckKeyChange(v.ctx(), req)
+	if o.InUse = reply.GetNeedsOverride(); o.InUse != "" {
+		overriding := proto.CloneOf(req)
+		overriding.OverrideInUse = true
+		reply, err = v.CheckKeyChange(v.ctx(), overriding)
+	}
 	o.Refused, o.After, o.Factor = reply.GetRefused(), reply.GetKey(), strings.Contains(reply.GetRefused(), fsm.ShowFactor)
 	for _, rule := range reply.GetNeeds() {
 		needs := fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}
@@ -204,6 +212,7 @@ func change(v *visit) error {
 	if c.action == rotate {
 		reply, err = v.RotateKey(v.ctx(), &vaultpb.RotateKeyRequest{RequestId: req.GetRequestId(), Name: req.GetName()})
 	} else {
+		req.OverrideInUse = v.get("override") == "yes"
 		reply, err = v.ChangeKey(v.ctx(), req)
 	}
 	switch request := kind.Metadata(err)[kind.MetaRequest]; {

@@ -37,7 +37,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 		seen.Key = r.key(s)
 	}
 	if noted != nil && (seen.Key == "" || seen.Key == noted.Name) {
-		seen.Key, seen.Versions = noted.Name, noted.Versions
+		seen.Key, seen.Versions, seen.Searched = noted.Name, noted.Versions, noted.Searched
 	}
 	switch m := r.message.(type) {
 	case *vaultpb.RevokeCertificateRequest:

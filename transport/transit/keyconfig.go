@@ -197,9 +197,18 @@ func (r catalog) trim(ctx context.Context) (any, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	k, err = r.change(ctx, k, vaultpb.KeyAction_KEY_ACTION_DESTROY, "trimmed", func(v *vaultpb.KeyVersion) bool {
+	trimmed := func(v *vaultpb.KeyVersion) bool {
 		return v.GetVersion() < r.number("min_available_version") && !doomed(v)
-	})
+	}
+	for _, v := range k.GetVersions() {
+		if !trimmed(v) {
+			continue
+		}
+		if err := r.refuseInUse(ctx, v.GetVersion()); err != nil {
+			return nil, err
+		}
+	}
+	k, err = r.change(ctx, k, vaultpb.KeyAction_KEY_ACTION_DESTROY, "trimmed", trimmed)
 	return r.describe(ctx, k, inForce(k, err))
 }
 

@@ -393,6 +393,19 @@ func (r catalog) recorded(ctx context.Context, reply *vaultpb.KeyReply, err erro
 	return reply.GetKey(), err
 }
 
+// refuseInUse asks, before the first step of a deletion, whether the key's class protects a version (0: any). Vault's API has no override.
+func (r catalog) refuseInUse(ctx context.Context, version uint32) error {
+	destroy := &vaultpb.ChangeKeyRequest{Name: r.key(), Version: version, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY}
+	reply, err := r.keys.CheckKeyChange(ctx, destroy)
+	if why := reply.GetNeedsOverride(); why != "" {
+		return kind.New(kind.KeyState, why, nil)
+	}
+	if kind.Of(err) == kind.Denied { // a token may be limited to the steps themselves, and the destruction is checked in any case
+		return nil
+	}
+	return err
+}
+
 // deleteKey suspends the key and schedules its destruction. Until its class's wait is over, both can be taken back.
 func (r catalog) deleteKey(ctx context.Context) (any, error) {
 	k, err := r.getKey(ctx)
@@ -410,6 +423,9 @@ func (r catalog) deleteKey(ctx context.Context) (any, error) {
 		return nil, kind.New(kind.Denied, "deleting a key requires the actions key.suspend and key.destroy", nil)
 	case len(may.GetNeeds()) > 0:
 		return nil, kind.New(kind.Denied, "destroying this key needs "+strings.Join(may.GetNeeds(), "; "), map[string]string{kind.MetaTry: "conclave key destroy " + r.key()})
+	}
+	if err := r.refuseInUse(ctx, 0); err != nil {
+		return nil, err
 	}
 	if slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return stateOf(v) == fsm.StateActive }) {
 		if _, err := r.order(ctx, 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND, "deleted"); err != nil {

@@ -3520,8 +3520,11 @@ type ChangeKeyRequest struct {
 	// Compromise: every verification with these versions fails from now on, through every protocol. It also applies to versions that were
 	// reported earlier, cannot be undone, and needs feature level 3.
 	RefuseSignatures bool `protobuf:"varint,8,opt,name=refuse_signatures,json=refuseSignatures,proto3" json:"refuse_signatures,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Destroy: go ahead although the class protects a version that is in use, and let no caller hold the destruction. It needs a reason,
+	// and feature level 4.
+	OverrideInUse bool `protobuf:"varint,20,opt,name=override_in_use,json=overrideInUse,proto3" json:"override_in_use,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeKeyRequest) Reset() {
@@ -3610,12 +3613,21 @@ func (x *ChangeKeyRequest) GetRefuseSignatures() bool {
 	return false
 }
 
+func (x *ChangeKeyRequest) GetOverrideInUse() bool {
+	if x != nil {
+		return x.OverrideInUse
+	}
+	return false
+}
+
 type CheckKeyChangeReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refused       string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"` // why the change would be refused (permissions, second factor, key state or class); empty: it would succeed
-	Needs         []*Approval            `protobuf:"bytes,2,rep,name=needs,proto3" json:"needs,omitempty"`     // approvals that the change needs
-	Key           *Key                   `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`         // the key after the change; absent if the change would be refused
-	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Refused string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"` // why the change would be refused (permissions, second factor, key state or class); empty: it would succeed
+	Needs   []*Approval            `protobuf:"bytes,2,rep,name=needs,proto3" json:"needs,omitempty"`     // approvals that the change needs
+	Key     *Key                   `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`         // the key after the change; absent if the change would be refused
+	Index   uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	// Destroy: why the class demands override_in_use; empty: it does not. It is also set for a version that must be deactivated first.
+	NeedsOverride string `protobuf:"bytes,20,opt,name=needs_override,json=needsOverride,proto3" json:"needs_override,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3676,6 +3688,13 @@ func (x *CheckKeyChangeReply) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *CheckKeyChangeReply) GetNeedsOverride() string {
+	if x != nil {
+		return x.NeedsOverride
+	}
+	return ""
 }
 
 type ResolveKeyRequest struct {
@@ -4407,8 +4426,11 @@ type KeyVersion struct {
 	// The device or module that generated the material; empty: generated elsewhere, or by a release that did not record it.
 	MadeBy            string `protobuf:"bytes,75,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	SignaturesRefused bool   `protobuf:"varint,76,opt,name=signatures_refused,json=signaturesRefused,proto3" json:"signatures_refused,omitempty"` // see ChangeKeyRequest
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Why the destruction has lost its date and waits for an officer: asked, used, handed-out or unrecorded. Empty: the class has not held it.
+	DestructionHeldFor string `protobuf:"bytes,80,opt,name=destruction_held_for,json=destructionHeldFor,proto3" json:"destruction_held_for,omitempty"`
+	InUseOverridden    bool   `protobuf:"varint,81,opt,name=in_use_overridden,json=inUseOverridden,proto3" json:"in_use_overridden,omitempty"` // the destruction was ordered with override_in_use
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *KeyVersion) Reset() {
@@ -4626,6 +4648,20 @@ func (x *KeyVersion) GetMadeBy() string {
 func (x *KeyVersion) GetSignaturesRefused() bool {
 	if x != nil {
 		return x.SignaturesRefused
+	}
+	return false
+}
+
+func (x *KeyVersion) GetDestructionHeldFor() string {
+	if x != nil {
+		return x.DestructionHeldFor
+	}
+	return ""
+}
+
+func (x *KeyVersion) GetInUseOverridden() bool {
+	if x != nil {
+		return x.InUseOverridden
 	}
 	return false
 }
@@ -5259,8 +5295,10 @@ type Class struct {
 	// Identities that may decrypt without a quorum, written as in grants; groups are not allowed.
 	DecryptWithoutQuorumFor []string             `protobuf:"bytes,24,rep,name=decrypt_without_quorum_for,json=decryptWithoutQuorumFor,proto3" json:"decrypt_without_quorum_for,omitempty"`
 	CertificateLife         *durationpb.Duration `protobuf:"bytes,25,opt,name=certificate_life,json=certificateLife,proto3" json:"certificate_life,omitempty"` // maximum lifetime of what its keys issue, except CA certificates; 0: 397 days
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// A version that was used within this time, or is handed out, is destroyed only with an override; 0: off. It needs feature level 4.
+	ProtectInUse  *durationpb.Duration `protobuf:"bytes,26,opt,name=protect_in_use,json=protectInUse,proto3" json:"protect_in_use,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Class) Reset() {
@@ -5464,6 +5502,13 @@ func (x *Class) GetDecryptWithoutQuorumFor() []string {
 func (x *Class) GetCertificateLife() *durationpb.Duration {
 	if x != nil {
 		return x.CertificateLife
+	}
+	return nil
+}
+
+func (x *Class) GetProtectInUse() *durationpb.Duration {
+	if x != nil {
+		return x.ProtectInUse
 	}
 	return nil
 }
@@ -29102,7 +29147,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"2\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"\xc8\x02\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xf0\x02\n" +
 	"\x10ChangeKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -29113,12 +29158,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\voccurred_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"occurredAt\x12/\n" +
 	"\x05after\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05after\x12+\n" +
-	"\x11refuse_signatures\x18\b \x01(\bR\x10refuseSignatures\"\xa2\x01\n" +
+	"\x11refuse_signatures\x18\b \x01(\bR\x10refuseSignatures\x12&\n" +
+	"\x0foverride_in_use\x18\x14 \x01(\bR\roverrideInUse\"\xc9\x01\n" +
 	"\x13CheckKeyChangeReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x121\n" +
 	"\x05needs\x18\x02 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12(\n" +
 	"\x03key\x18\x03 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\xc0\x01\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12%\n" +
+	"\x0eneeds_override\x18\x14 \x01(\tR\rneedsOverride\"\xc0\x01\n" +
 	"\x11ResolveKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12K\n" +
@@ -29197,8 +29244,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10skipped_controls\x18\x82\x01 \x03(\v2!.conclave.vault.v1.SkippedControlR\x0fskippedControls\"<\n" +
 	"\x0eSkippedControl\x12\x18\n" +
 	"\acontrol\x18\x01 \x01(\tR\acontrol\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xe9\n" +
-	"\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xc7\v\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -29237,7 +29283,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rsuspended_for\x18- \x01(\tR\fsuspendedFor\x12'\n" +
 	"\x0fsuspended_index\x18. \x01(\x04R\x0esuspendedIndex\x12\x17\n" +
 	"\amade_by\x18K \x01(\tR\x06madeBy\x12-\n" +
-	"\x12signatures_refused\x18L \x01(\bR\x11signaturesRefused\"\x83\x01\n" +
+	"\x12signatures_refused\x18L \x01(\bR\x11signaturesRefused\x120\n" +
+	"\x14destruction_held_for\x18P \x01(\tR\x12destructionHeldFor\x12*\n" +
+	"\x11in_use_overridden\x18Q \x01(\bR\x0finUseOverridden\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -29292,7 +29340,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\aerasure\x18\x03 \x01(\tR\aerasure\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12*\n" +
 	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12#\n" +
-	"\rstorage_epoch\x18\x06 \x01(\rR\fstorageEpoch\"\xe9\b\n" +
+	"\rstorage_epoch\x18\x06 \x01(\rR\fstorageEpoch\"\xaa\t\n" +
 	"\x05Class\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12#\n" +
@@ -29323,7 +29371,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04keys\x18\x16 \x01(\x04R\x04keys\x12O\n" +
 	"\x16decrypt_without_quorum\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\x14decryptWithoutQuorum\x12;\n" +
 	"\x1adecrypt_without_quorum_for\x18\x18 \x03(\tR\x17decryptWithoutQuorumFor\x12D\n" +
-	"\x10certificate_life\x18\x19 \x01(\v2\x19.google.protobuf.DurationR\x0fcertificateLife\"q\n" +
+	"\x10certificate_life\x18\x19 \x01(\v2\x19.google.protobuf.DurationR\x0fcertificateLife\x12?\n" +
+	"\x0eprotect_in_use\x18\x1a \x01(\v2\x19.google.protobuf.DurationR\fprotectInUse\"q\n" +
 	"\x06Budget\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -32133,622 +32182,623 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	368, // 99: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
 	369, // 100: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
 	369, // 101: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	369, // 102: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	59,  // 103: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	59,  // 104: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	59,  // 105: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	59,  // 106: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	59,  // 107: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	71,  // 108: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	71,  // 109: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	73,  // 110: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	368, // 111: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	78,  // 112: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	79,  // 113: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	81,  // 114: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	83,  // 115: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	85,  // 116: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	87,  // 117: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	89,  // 118: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	91,  // 119: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	95,  // 120: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	93,  // 121: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	100, // 122: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	102, // 123: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	104, // 124: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	80,  // 125: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	82,  // 126: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	84,  // 127: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	86,  // 128: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	84,  // 129: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	90,  // 130: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	92,  // 131: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	96,  // 132: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	94,  // 133: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	101, // 134: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	103, // 135: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	105, // 136: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	362, // 137: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	363, // 138: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	88,  // 139: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	364, // 140: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	88,  // 141: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	365, // 142: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	88,  // 143: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	366, // 144: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	88,  // 145: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	111, // 146: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	368, // 147: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	368, // 148: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	317, // 149: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	321, // 150: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	73,  // 151: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	108, // 152: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	369, // 153: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	369, // 154: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	369, // 155: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	368, // 156: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
-	368, // 157: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	109, // 158: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	368, // 159: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	113, // 160: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	369, // 161: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	368, // 162: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	112, // 163: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	369, // 164: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	368, // 165: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	369, // 166: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	368, // 167: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	368, // 168: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	120, // 169: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	368, // 170: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	122, // 171: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	121, // 172: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	369, // 173: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	368, // 174: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	369, // 175: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 176: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	368, // 177: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	140, // 178: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	369, // 179: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	369, // 180: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	139, // 181: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	139, // 182: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	368, // 183: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	368, // 184: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	368, // 185: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	369, // 186: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	368, // 187: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	368, // 188: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	368, // 189: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	369, // 190: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	142, // 191: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	203, // 192: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	368, // 193: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	141, // 194: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	141, // 195: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 196: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 197: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	369, // 198: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	368, // 199: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	368, // 200: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	368, // 201: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	153, // 202: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	153, // 203: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	368, // 204: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	153, // 205: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	157, // 206: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	369, // 207: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	164, // 208: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	368, // 209: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	367, // 210: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	169, // 211: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	368, // 212: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	154, // 213: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	67,  // 214: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	40,  // 215: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	178, // 216: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	61,  // 217: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	231, // 218: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 219: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
-	368, // 220: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	174, // 221: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	178, // 222: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	231, // 223: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	169, // 224: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	368, // 225: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
-	177, // 226: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	368, // 227: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	61,  // 228: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	182, // 229: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	187, // 230: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	187, // 231: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	368, // 232: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	188, // 233: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	189, // 234: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	368, // 235: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	368, // 236: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	190, // 237: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	368, // 238: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	191, // 239: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	190, // 240: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	202, // 241: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	368, // 242: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 243: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	369, // 244: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	368, // 245: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	139, // 246: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	210, // 247: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	368, // 248: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	368, // 249: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	139, // 250: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	368, // 251: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	225, // 252: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	222, // 253: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 254: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 255: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	225, // 256: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	222, // 257: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 258: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	228, // 259: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	368, // 260: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 261: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	232, // 262: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	231, // 263: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 264: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	368, // 265: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	235, // 266: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	222, // 267: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	222, // 268: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	237, // 269: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 270: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	237, // 271: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 272: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	369, // 273: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	244, // 274: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	245, // 275: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	246, // 276: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	247, // 277: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	248, // 278: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	249, // 279: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	250, // 280: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	243, // 281: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	252, // 282: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	267, // 283: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	243, // 284: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 285: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	251, // 286: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	251, // 287: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	243, // 288: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	265, // 289: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	267, // 290: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	369, // 291: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	268, // 292: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	269, // 293: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	368, // 294: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	273, // 295: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	273, // 296: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	368, // 297: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	252, // 298: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	368, // 299: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	278, // 300: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	281, // 301: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	222, // 302: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 303: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	280, // 304: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	279, // 305: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	279, // 306: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	280, // 307: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	368, // 308: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	283, // 309: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	284, // 310: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	368, // 311: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	368, // 312: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 313: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	369, // 314: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	369, // 315: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	368, // 316: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	368, // 317: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	368, // 318: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	282, // 319: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	282, // 320: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	297, // 321: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	284, // 322: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 323: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 324: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	369, // 325: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	369, // 326: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	369, // 327: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	369, // 328: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	368, // 329: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	285, // 330: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	369, // 331: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	285, // 332: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	309, // 333: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	310, // 334: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	311, // 335: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	369, // 336: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	309, // 337: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 338: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	317, // 339: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	368, // 340: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	368, // 341: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	309, // 342: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 343: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	327, // 344: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	330, // 345: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	341, // 346: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	312, // 347: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	369, // 348: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 349: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	311, // 350: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	341, // 351: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	341, // 352: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	368, // 353: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	368, // 354: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	368, // 355: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	312, // 356: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	342, // 357: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	343, // 358: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	344, // 359: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	346, // 360: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	336, // 361: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	368, // 362: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	345, // 363: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	368, // 364: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	347, // 365: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	347, // 366: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	312, // 367: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	360, // 368: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	310, // 369: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	354, // 370: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	358, // 371: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	357, // 372: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	359, // 373: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	310, // 374: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	317, // 375: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	321, // 376: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	368, // 377: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	368, // 378: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 379: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 380: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	44,  // 381: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 382: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 383: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 384: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 385: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 386: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	74,  // 387: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	54,  // 388: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	55,  // 389: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 390: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 391: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 392: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 393: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 394: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 395: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 396: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 397: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	62,  // 398: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	63,  // 399: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	65,  // 400: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	67,  // 401: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	68,  // 402: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	69,  // 403: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	81,  // 404: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	83,  // 405: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	85,  // 406: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	87,  // 407: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	89,  // 408: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	91,  // 409: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	95,  // 410: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	93,  // 411: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	100, // 412: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	97,  // 413: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	98,  // 414: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	102, // 415: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	104, // 416: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	76,  // 417: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	76,  // 418: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 419: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 420: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 421: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 422: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 423: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 424: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 425: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 426: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 427: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 428: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 429: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 430: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 431: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	106, // 432: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	110, // 433: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	118, // 434: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	123, // 435: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	125, // 436: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	130, // 437: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	131, // 438: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	133, // 439: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	134, // 440: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	135, // 441: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	137, // 442: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	143, // 443: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	144, // 444: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	145, // 445: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	146, // 446: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	127, // 447: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	128, // 448: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	152, // 449: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	148, // 450: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	114, // 451: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	150, // 452: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	116, // 453: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	154, // 454: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	155, // 455: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	155, // 456: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	159, // 457: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	160, // 458: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	161, // 459: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	162, // 460: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	165, // 461: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	167, // 462: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	170, // 463: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	172, // 464: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	175, // 465: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	179, // 466: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	180, // 467: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	183, // 468: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	185, // 469: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	197, // 470: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	198, // 471: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	192, // 472: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	194, // 473: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	195, // 474: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	196, // 475: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	199, // 476: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	199, // 477: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	200, // 478: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	204, // 479: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	212, // 480: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	206, // 481: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	213, // 482: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	208, // 483: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	215, // 484: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	211, // 485: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	217, // 486: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	219, // 487: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	286, // 488: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	288, // 489: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	292, // 490: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	290, // 491: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	293, // 492: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	294, // 493: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	295, // 494: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	297, // 495: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	298, // 496: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	299, // 497: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	300, // 498: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	303, // 499: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	304, // 500: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	306, // 501: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	307, // 502: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	253, // 503: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	255, // 504: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	256, // 505: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	258, // 506: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	260, // 507: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	262, // 508: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	263, // 509: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	261, // 510: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	266, // 511: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	270, // 512: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	272, // 513: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	272, // 514: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	276, // 515: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	223, // 516: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	226, // 517: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	233, // 518: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	236, // 519: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	238, // 520: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	240, // 521: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	220, // 522: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	229, // 523: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	348, // 524: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	350, // 525: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	322, // 526: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	323, // 527: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	324, // 528: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	325, // 529: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	326, // 530: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	328, // 531: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	331, // 532: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	332, // 533: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	333, // 534: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	334, // 535: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	335, // 536: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	313, // 537: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	314, // 538: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	315, // 539: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	320, // 540: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	337, // 541: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	338, // 542: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	318, // 543: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	352, // 544: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	355, // 545: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	46,  // 546: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 547: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 548: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 549: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	224, // 550: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	46,  // 551: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 552: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 553: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	75,  // 554: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	46,  // 555: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	56,  // 556: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	46,  // 557: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 558: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 559: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	46,  // 560: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 561: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 562: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 563: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	56,  // 564: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	64,  // 565: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	64,  // 566: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	66,  // 567: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	64,  // 568: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	56,  // 569: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	70,  // 570: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	82,  // 571: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	84,  // 572: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	86,  // 573: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	84,  // 574: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	90,  // 575: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	92,  // 576: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	96,  // 577: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	94,  // 578: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	101, // 579: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	99,  // 580: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	99,  // 581: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	103, // 582: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	105, // 583: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	77,  // 584: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	77,  // 585: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 586: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 587: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 588: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 589: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 590: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 591: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 592: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 593: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 594: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 595: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 596: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 597: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 598: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	107, // 599: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	56,  // 600: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	119, // 601: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	124, // 602: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	126, // 603: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	56,  // 604: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	132, // 605: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	136, // 606: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 607: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 608: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	138, // 609: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	56,  // 610: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 611: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 612: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	147, // 613: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	129, // 614: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	129, // 615: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	56,  // 616: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	149, // 617: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	115, // 618: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	151, // 619: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	117, // 620: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	156, // 621: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	156, // 622: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	158, // 623: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	56,  // 624: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 625: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 626: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	163, // 627: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	166, // 628: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	168, // 629: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	171, // 630: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	173, // 631: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	176, // 632: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	56,  // 633: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	181, // 634: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	184, // 635: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	186, // 636: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 637: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 638: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	193, // 639: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	56,  // 640: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	56,  // 641: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	56,  // 642: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	56,  // 643: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	56,  // 644: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	201, // 645: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	205, // 646: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	214, // 647: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	207, // 648: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	214, // 649: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	209, // 650: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	216, // 651: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	56,  // 652: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	218, // 653: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	56,  // 654: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	287, // 655: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	289, // 656: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	287, // 657: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	291, // 658: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	287, // 659: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	287, // 660: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	296, // 661: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	302, // 662: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	302, // 663: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	302, // 664: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	301, // 665: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	302, // 666: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	305, // 667: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	302, // 668: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	308, // 669: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	254, // 670: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 671: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	257, // 672: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	259, // 673: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	254, // 674: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	264, // 675: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	264, // 676: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	254, // 677: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 678: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	271, // 679: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	274, // 680: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	275, // 681: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	277, // 682: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	224, // 683: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	227, // 684: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	234, // 685: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	237, // 686: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	239, // 687: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	241, // 688: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	221, // 689: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	230, // 690: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	349, // 691: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	351, // 692: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	340, // 693: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 694: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 695: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 696: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 697: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	329, // 698: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	340, // 699: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 700: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 701: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 702: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 703: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 704: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 705: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	316, // 706: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	353, // 707: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	340, // 708: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 709: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	319, // 710: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	353, // 711: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	356, // 712: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	546, // [546:713] is the sub-list for method output_type
-	379, // [379:546] is the sub-list for method input_type
-	379, // [379:379] is the sub-list for extension type_name
-	379, // [379:379] is the sub-list for extension extendee
-	0,   // [0:379] is the sub-list for field type_name
+	369, // 102: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	369, // 103: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	59,  // 104: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	59,  // 105: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	59,  // 106: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	59,  // 107: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	59,  // 108: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	71,  // 109: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	71,  // 110: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	73,  // 111: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	368, // 112: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	78,  // 113: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	79,  // 114: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	81,  // 115: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	83,  // 116: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	85,  // 117: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	87,  // 118: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	89,  // 119: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	91,  // 120: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	95,  // 121: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	93,  // 122: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	100, // 123: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	102, // 124: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	104, // 125: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	80,  // 126: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	82,  // 127: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	84,  // 128: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	86,  // 129: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	84,  // 130: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	90,  // 131: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	92,  // 132: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	96,  // 133: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	94,  // 134: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	101, // 135: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	103, // 136: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	105, // 137: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	362, // 138: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	363, // 139: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	88,  // 140: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	364, // 141: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	88,  // 142: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	365, // 143: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	88,  // 144: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	366, // 145: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	88,  // 146: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	111, // 147: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	368, // 148: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	368, // 149: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	317, // 150: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	321, // 151: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	73,  // 152: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	108, // 153: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	369, // 154: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	369, // 155: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	369, // 156: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	368, // 157: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	368, // 158: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	109, // 159: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	368, // 160: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	113, // 161: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	369, // 162: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	368, // 163: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	112, // 164: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	369, // 165: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	368, // 166: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	369, // 167: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	368, // 168: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	368, // 169: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	120, // 170: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	368, // 171: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	122, // 172: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	121, // 173: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	369, // 174: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	368, // 175: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	369, // 176: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	140, // 177: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	368, // 178: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	140, // 179: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	369, // 180: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	369, // 181: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	139, // 182: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	139, // 183: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	368, // 184: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	368, // 185: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 186: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	369, // 187: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	368, // 188: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	368, // 189: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	368, // 190: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	369, // 191: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	142, // 192: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	203, // 193: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	368, // 194: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	141, // 195: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	141, // 196: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 197: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 198: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	369, // 199: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	368, // 200: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	368, // 201: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	368, // 202: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	153, // 203: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	153, // 204: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	368, // 205: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	153, // 206: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	157, // 207: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	369, // 208: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	164, // 209: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	368, // 210: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	367, // 211: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	169, // 212: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	368, // 213: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	154, // 214: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	67,  // 215: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	40,  // 216: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	178, // 217: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	61,  // 218: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	231, // 219: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	368, // 220: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	368, // 221: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	174, // 222: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	178, // 223: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	231, // 224: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	169, // 225: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	368, // 226: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	177, // 227: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	368, // 228: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	61,  // 229: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	182, // 230: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	187, // 231: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	187, // 232: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	368, // 233: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	188, // 234: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	189, // 235: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	368, // 236: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	368, // 237: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	190, // 238: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	368, // 239: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	191, // 240: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	190, // 241: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	202, // 242: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	368, // 243: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 244: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	369, // 245: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	368, // 246: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	139, // 247: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	210, // 248: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	368, // 249: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	368, // 250: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	139, // 251: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	368, // 252: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	225, // 253: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	222, // 254: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 255: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	368, // 256: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	225, // 257: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	222, // 258: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 259: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	228, // 260: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	368, // 261: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	368, // 262: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	232, // 263: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	231, // 264: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	368, // 265: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	368, // 266: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	235, // 267: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	222, // 268: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	222, // 269: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	237, // 270: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	242, // 271: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	237, // 272: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	242, // 273: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	369, // 274: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	244, // 275: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	245, // 276: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	246, // 277: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	247, // 278: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	248, // 279: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	249, // 280: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	250, // 281: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	243, // 282: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	252, // 283: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	267, // 284: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	243, // 285: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 286: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	251, // 287: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	251, // 288: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	243, // 289: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	265, // 290: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	267, // 291: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	369, // 292: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	268, // 293: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	269, // 294: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	368, // 295: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	273, // 296: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	273, // 297: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	368, // 298: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	252, // 299: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	368, // 300: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 301: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	281, // 302: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	222, // 303: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	368, // 304: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	280, // 305: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	279, // 306: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	279, // 307: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	280, // 308: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	368, // 309: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	283, // 310: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	284, // 311: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	368, // 312: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	368, // 313: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 314: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	369, // 315: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	369, // 316: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	368, // 317: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	368, // 318: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	368, // 319: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	282, // 320: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	282, // 321: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	297, // 322: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	284, // 323: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 324: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 325: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	369, // 326: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	369, // 327: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	369, // 328: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	369, // 329: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	368, // 330: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	285, // 331: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	369, // 332: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	285, // 333: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	309, // 334: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	310, // 335: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	311, // 336: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	369, // 337: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	309, // 338: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	369, // 339: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	317, // 340: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	368, // 341: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	368, // 342: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	309, // 343: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	369, // 344: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	327, // 345: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	330, // 346: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	341, // 347: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	312, // 348: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	369, // 349: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	140, // 350: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	311, // 351: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	341, // 352: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	341, // 353: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	368, // 354: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	368, // 355: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	368, // 356: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	312, // 357: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	342, // 358: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	343, // 359: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	344, // 360: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	346, // 361: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	336, // 362: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	368, // 363: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	345, // 364: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	368, // 365: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	347, // 366: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	347, // 367: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	312, // 368: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	360, // 369: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	310, // 370: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	354, // 371: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	358, // 372: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	357, // 373: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	359, // 374: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	310, // 375: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	317, // 376: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	321, // 377: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	368, // 378: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	368, // 379: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 380: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 381: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	44,  // 382: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 383: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 384: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 385: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 386: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 387: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	74,  // 388: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	54,  // 389: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	55,  // 390: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 391: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 392: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 393: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 394: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 395: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 396: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 397: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 398: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	62,  // 399: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	63,  // 400: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	65,  // 401: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	67,  // 402: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	68,  // 403: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	69,  // 404: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	81,  // 405: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	83,  // 406: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	85,  // 407: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	87,  // 408: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	89,  // 409: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	91,  // 410: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	95,  // 411: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	93,  // 412: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	100, // 413: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	97,  // 414: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	98,  // 415: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	102, // 416: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	104, // 417: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	76,  // 418: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	76,  // 419: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 420: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 421: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 422: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 423: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 424: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 425: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 426: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 427: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 428: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 429: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 430: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 431: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 432: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	106, // 433: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	110, // 434: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	118, // 435: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	123, // 436: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	125, // 437: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	130, // 438: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	131, // 439: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	133, // 440: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	134, // 441: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	135, // 442: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	137, // 443: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	143, // 444: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	144, // 445: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	145, // 446: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	146, // 447: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	127, // 448: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	128, // 449: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	152, // 450: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	148, // 451: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	114, // 452: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	150, // 453: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	116, // 454: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	154, // 455: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	155, // 456: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	155, // 457: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	159, // 458: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	160, // 459: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	161, // 460: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	162, // 461: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	165, // 462: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	167, // 463: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	170, // 464: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	172, // 465: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	175, // 466: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	179, // 467: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	180, // 468: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	183, // 469: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	185, // 470: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	197, // 471: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	198, // 472: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	192, // 473: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	194, // 474: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	195, // 475: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	196, // 476: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	199, // 477: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	199, // 478: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	200, // 479: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	204, // 480: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	212, // 481: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	206, // 482: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	213, // 483: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	208, // 484: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	215, // 485: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	211, // 486: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	217, // 487: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	219, // 488: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	286, // 489: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	288, // 490: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	292, // 491: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	290, // 492: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	293, // 493: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	294, // 494: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	295, // 495: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	297, // 496: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	298, // 497: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	299, // 498: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	300, // 499: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	303, // 500: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	304, // 501: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	306, // 502: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	307, // 503: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	253, // 504: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	255, // 505: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	256, // 506: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	258, // 507: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	260, // 508: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	262, // 509: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	263, // 510: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	261, // 511: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	266, // 512: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	270, // 513: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	272, // 514: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	272, // 515: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	276, // 516: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	223, // 517: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	226, // 518: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	233, // 519: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	236, // 520: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	238, // 521: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	240, // 522: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	220, // 523: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	229, // 524: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	348, // 525: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	350, // 526: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	322, // 527: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	323, // 528: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	324, // 529: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	325, // 530: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	326, // 531: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	328, // 532: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	331, // 533: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	332, // 534: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	333, // 535: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	334, // 536: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	335, // 537: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	313, // 538: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	314, // 539: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	315, // 540: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	320, // 541: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	337, // 542: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	338, // 543: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	318, // 544: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	352, // 545: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	355, // 546: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	46,  // 547: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 548: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	45,  // 549: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 550: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	224, // 551: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	46,  // 552: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 553: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 554: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	75,  // 555: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	46,  // 556: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	56,  // 557: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	46,  // 558: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	46,  // 559: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 560: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	46,  // 561: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 562: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 563: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 564: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	56,  // 565: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	64,  // 566: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	64,  // 567: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	66,  // 568: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	64,  // 569: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	56,  // 570: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	70,  // 571: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	82,  // 572: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	84,  // 573: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	86,  // 574: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	84,  // 575: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	90,  // 576: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	92,  // 577: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	96,  // 578: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	94,  // 579: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	101, // 580: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	99,  // 581: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	99,  // 582: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	103, // 583: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	105, // 584: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	77,  // 585: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	77,  // 586: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 587: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 588: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 589: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 590: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 591: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 592: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 593: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 594: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 595: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 596: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 597: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 598: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 599: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	107, // 600: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	56,  // 601: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	119, // 602: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	124, // 603: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	126, // 604: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	56,  // 605: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	132, // 606: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	136, // 607: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	136, // 608: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	136, // 609: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	138, // 610: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	56,  // 611: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	56,  // 612: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	56,  // 613: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	147, // 614: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	129, // 615: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	129, // 616: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	56,  // 617: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	149, // 618: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	115, // 619: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	151, // 620: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	117, // 621: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	156, // 622: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	156, // 623: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	158, // 624: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	56,  // 625: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	56,  // 626: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	56,  // 627: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	163, // 628: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	166, // 629: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	168, // 630: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	171, // 631: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	173, // 632: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	176, // 633: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	56,  // 634: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	181, // 635: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	184, // 636: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	186, // 637: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	186, // 638: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	186, // 639: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	193, // 640: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	56,  // 641: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	56,  // 642: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	56,  // 643: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	56,  // 644: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	56,  // 645: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	201, // 646: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	205, // 647: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	214, // 648: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	207, // 649: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	214, // 650: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	209, // 651: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	216, // 652: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	56,  // 653: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	218, // 654: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	56,  // 655: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	287, // 656: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	289, // 657: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	287, // 658: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	291, // 659: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	287, // 660: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	287, // 661: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	296, // 662: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	302, // 663: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	302, // 664: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	302, // 665: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	301, // 666: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	302, // 667: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	305, // 668: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	302, // 669: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	308, // 670: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	254, // 671: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	254, // 672: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	257, // 673: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	259, // 674: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	254, // 675: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	264, // 676: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	264, // 677: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	254, // 678: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	254, // 679: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	271, // 680: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	274, // 681: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	275, // 682: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	277, // 683: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	224, // 684: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	227, // 685: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	234, // 686: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	237, // 687: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	239, // 688: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	241, // 689: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	221, // 690: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	230, // 691: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	349, // 692: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	351, // 693: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	340, // 694: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 695: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 696: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 697: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 698: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	329, // 699: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	340, // 700: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 701: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 702: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 703: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 704: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 705: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	340, // 706: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	316, // 707: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	353, // 708: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	340, // 709: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	339, // 710: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	319, // 711: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	353, // 712: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	356, // 713: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	547, // [547:714] is the sub-list for method output_type
+	380, // [380:547] is the sub-list for method input_type
+	380, // [380:380] is the sub-list for extension type_name
+	380, // [380:380] is the sub-list for extension extendee
+	0,   // [0:380] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }

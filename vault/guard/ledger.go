@@ -17,7 +17,8 @@ type ledger struct {
 	accounts map[accountID]*account
 	tallies  map[accountID]*tally
 
-	repaying turn // held while loans are reported
+	repaying  turn // held while loans are reported
+	recording turn // held from taking uses out of the tallies until they are committed or put back
 }
 
 // tally says that a version was used since somebody looked.

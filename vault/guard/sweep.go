@@ -32,19 +32,29 @@ const (
 // returns when this node has applied it.
 func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Context, fsm.Command) error) error {
 	s := g.cfg.State()
-	recorded := g.recordUses(ctx, g.ledger.due(s, now), report)
+	recorded := g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.due(s, now) }, report)
 	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report), g.repay(ctx, (*loan).idled, report))
 }
 
 // Return gives back every block, and tells all counts: this node seals or ends.
 func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Command) error) error {
-	told := g.recordUses(ctx, g.ledger.untold(), report)
+	told := g.recordUses(ctx, g.ledger.untold, report)
 	repaid := g.repay(ctx, func(*loan) bool { return true }, report) // first, because a loan can still become a block
 	return errors.Join(told, repaid, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
 }
 
+// ReportUses returns nil when the log has this node's latest use of every version of a key.
+func (g *Guard) ReportUses(ctx context.Context, k *fsm.Key, report func(context.Context, fsm.Command) error) error {
+	return g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untoldOf(k) }, report)
+}
+
 // recordUses reports the uses that are due. Those that it could not report stay for the next time.
-func (g *Guard) recordUses(ctx context.Context, due []fsm.UsedVersion, report func(context.Context, fsm.Command) error) error {
+func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, report func(context.Context, fsm.Command) error) error {
+	if err := g.ledger.recording.take(ctx); err != nil {
+		return err
+	}
+	defer g.ledger.recording.release()
+	due := take()
 	// In the state's order, an entry makes each node copy a few leaves of its tree, and not one for every key.
 	slices.SortFunc(due, func(a, b fsm.UsedVersion) int { return cmp.Compare(a.Key, b.Key) })
 	var failed error
@@ -111,6 +121,19 @@ func (l *ledger) untold() []fsm.UsedVersion {
 	all := make([]fsm.UsedVersion, 0, len(l.tallies))
 	for id, t := range l.tallies {
 		if t.last.Load() != 0 || t.count.Load() > 0 {
+			all = append(all, t.tell(id))
+		}
+	}
+	return all
+}
+
+// untoldOf is untold for one key.
+func (l *ledger) untoldOf(k *fsm.Key) (all []fsm.UsedVersion) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range k.Versions {
+		id := accountID{k.ID, k.Versions[i].Version}
+		if t := l.tallies[id]; t != nil && t.last.Load() != 0 {
 			all = append(all, t.tell(id))
 		}
 	}

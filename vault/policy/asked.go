@@ -19,6 +19,7 @@ type Asked struct {
 type NotedKey struct {
 	Name     fsm.KeyName
 	Versions []fsm.Version
+	Searched bool // the caller named none of them: see NoteSearch
 }
 
 // Key is nil unless NoteKey was called.
@@ -34,7 +35,7 @@ func NoteKey(ctx context.Context, name fsm.KeyName, versions ...fsm.Version) {
 	if before := a.key.Load(); before != nil && before.Name == name {
 		versions = slices.Concat(before.Versions, versions)
 	}
-	a.key.Store(&NotedKey{name, versions})
+	a.key.Store(&NotedKey{Name: name, Versions: versions})
 }
 
 // AskedKey is the key under which a call's context has its *Asked.
@@ -44,6 +45,15 @@ type AskedKey struct{}
 func ForgetKey(ctx context.Context) {
 	if a, ok := ctx.Value(AskedKey{}).(*Asked); ok && a.key.Load() != nil {
 		a.key.Store(nil)
+	}
+}
+
+// NoteSearch says that the versions noted so far were tried in turn, so nobody knows which of them the caller meant.
+func NoteSearch(ctx context.Context) {
+	if a, ok := ctx.Value(AskedKey{}).(*Asked); ok {
+		if noted := a.key.Load(); noted != nil {
+			a.key.Store(&NotedKey{Name: noted.Name, Versions: noted.Versions, Searched: true})
+		}
 	}
 }
 

@@ -151,8 +151,14 @@ func stateOf(o Object) any {
 			return Phrase{o.Get("state"), "except on", except}
 		}
 	}
+	if cause, _ := o.Get("destruction_held_for").(string); cause != "" {
+		return TextOf(o.Get("state")) + ", held for an officer (" + cause + ")"
+	}
 	if o.Get("signatures_refused") == true {
 		return TextOf(o.Get("state")) + ", signatures refused"
+	}
+	if o.Get("in_use_overridden") == true {
+		return TextOf(o.Get("state")) + ", with override"
 	}
 	return o.Get("state")
 }

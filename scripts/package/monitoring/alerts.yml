@@ -446,6 +446,13 @@ groups:
           summary: "keys-held: they cannot be used until somebody releases them."
           description: "Run conclave key release."
 
+      - alert: ConclaveDestructionHeld
+        expr: max by (job) (conclave_alert{name="destruction-held"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "destruction-held: such a version stays unusable, and is not destroyed, until an officer cancels the destruction or overrides the protection."
+          description: "Run conclave key list --state destroy-scheduled."
+
       - alert: ConclaveRestrictionUnheard
         expr: max by (job) (conclave_alert{name="restriction-unheard"}) == 1
         labels: {severity: warning}

@@ -343,6 +343,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-held"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-held"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restriction-unheard"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="roster-outdated"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="backup-never"}', values: 1+0x5}
@@ -376,6 +377,7 @@ tests:
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
           - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}
           - {labels: '{alertname="ConclaveKeysHeld"}', value: 1}
+          - {labels: '{alertname="ConclaveDestructionHeld"}', value: 1}
           - {labels: '{alertname="ConclaveRestrictionUnheard"}', value: 1}
           - {labels: '{alertname="ConclaveRosterOutdated"}', value: 1}
           - {labels: '{alertname="ConclaveBackupNever"}', value: 1}

@@ -85,6 +85,9 @@ func stateChange(c fsm.ChangeKey) string {
 		if c.After != 0 {
 			key += " after " + plain.Duration(c.After)
 		}
+		if c.OverrideInUse {
+			key += ", even if it is in use"
+		}
 		return "destroy " + key
 	case fsm.ActionCancelDestroy:
 		return "cancel the destruction of " + key

@@ -294,6 +294,12 @@ var Rules = []Rule{
 	{Name: "keys-held", Severity: Warning, Cluster: true, slow: true,
 		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
 		read: readHeld, what: held},
+	{Name: "destruction-held", Severity: Warning, Cluster: true, Needs: overseers,
+		Why:  "such a version stays unusable, and is not destroyed, until an officer cancels the destruction or overrides the protection",
+		Next: "conclave key list --state destroy-scheduled",
+		what: func(f Facts) string {
+			return count(f.State.Schedule().CountHeld(), "destruction is", "destructions are", "held because the version is in use")
+		}},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
 		what: func(f Facts) string {

@@ -23,6 +23,7 @@ type Call struct {
 	Address  string
 	Key      fsm.KeyName
 	Versions []fsm.Version // see policy.NotedKey
+	Searched bool          // likewise
 	// Revocation is the request id of a call that revokes a credential.
 	Revocation fsm.RequestID
 	Err        error
@@ -37,6 +38,9 @@ func (m *Monitor) Observe(c Call) {
 	for _, seen := range c.judge(s) {
 		now, _ := m.plane.Clock.Known()
 		seen.First, seen.Last, seen.Seen, seen.Count = fsm.TimeOf(now), fsm.TimeOf(now), s.Applied(), 1
+		if seen.Kind == fsm.DestructionTried && c.wantedVersion() {
+			m.noteAsked(s, seen)
+		}
 		m.add(s, seen.Cleaned())
 	}
 }

@@ -34,13 +34,14 @@ type Monitor struct {
 	mu      sync.Mutex
 	pending map[fsm.MisuseKind]map[string]*fsm.Misuse // by slot
 	sending []fsm.Misuse                              // taken from pending, and neither applied nor put back yet
+	asked   map[fsm.UsedVersion]bool                  // until they are committed: see ReportAsked
 }
 
 // New makes a monitor and starts nothing.
 func New(plane *control.Plane) *Monitor {
 	m := &Monitor{
 		plane: plane, news: rate.NewLimiter(rate.Every(newEvery), newBurst), repeat: rate.NewLimiter(rate.Every(repeatEvery), repeatBurst),
-		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{},
+		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{}, asked: map[fsm.UsedVersion]bool{},
 	}
 	for _, kind := range fsm.MisuseKinds() {
 		m.pending[kind] = map[string]*fsm.Misuse{}
@@ -90,15 +91,17 @@ func (m *Monitor) mayWrite(anyNew bool) bool {
 	return m.repeat.Allow()
 }
 
-// report writes one entry if may allows it, and returns whether anything may still wait. The end of ctx does not interrupt it.
+// report commits what holds a destruction, writes one entry of misuse if may allows it,
+// and returns whether anything may still wait. The end of ctx does not interrupt it.
 func (m *Monitor) report(ctx context.Context, may func(anyNew bool) bool) (waits bool) {
-	batch, waits := m.take(m.plane.State(), may)
-	if len(batch) == 0 {
-		return waits
-	}
-	defer m.sent()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.plane.Patience(reportTime, control.ConnectTrips))
 	defer cancel()
+	unreported := m.ReportAsked(ctx) != nil
+	batch, waits := m.take(m.plane.State(), may)
+	if len(batch) == 0 {
+		return waits || unreported
+	}
+	defer m.sent()
 	err := m.plane.Tell(ctx, fsm.ReportMisuse{Node: m.plane.Node, Seen: batch})
 	if _, final := errors.AsType[*control.Refused](err); final {
 		m.plane.Logger.Error("a report of misuse was refused, so it raises no alert", "err", err)

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -84,7 +85,8 @@ func classCreate(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return e.Show(c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class}))
+		reply, err := c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class})
+		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
 	})
 	c.ValidArgsFunction = cobra.NoFileCompletions // the name is new
 	c.Flags().StringVar(&from, "from", fsm.ClassStandard, "class to copy; other flags override its settings")
@@ -135,9 +137,10 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		if err := confirmRaise(e, cmd, c, class); err != nil {
 			return err
 		}
-		return e.Show(c.UpdateClass(cmd.Context(), &vaultpb.UpdateClassRequest{
+		reply, err := c.UpdateClass(cmd.Context(), &vaultpb.UpdateClassRequest{
 			RequestId: e.Flags.RequestID, Class: class, Revision: class.GetRevision(), Reason: reason,
-		}))
+		})
+		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
 	})
 	flags.add(c)
 	c.Flags().StringVar(&reason, "reason", "", "reason to record in the log; required to relax periods, rotation or usage limits")
@@ -277,6 +280,8 @@ func controls(c *vaultpb.Class) *pflag.FlagSet {
 	s.Var(cli.Period{Into: &c.Budget.Period}, "limit-period", "period of the usage limit, for example 1d")
 	s.Var(cli.Period{Into: &c.MinDestroyWait}, "min-destroy-wait",
 		"minimum time between scheduling a key's destruction and destroying it, for example 30d")
+	s.Var(cli.Period{Into: &c.ProtectInUse}, "protect-in-use",
+		"require an override to destroy a version that was used within this time or is handed out, for example 90d; 0 disables it")
 	s.BoolVar(&c.Mfa, "mfa", c.GetMfa(), "require a second factor to change or export a key of this class")
 	s.StringVar(&c.Lease, "lease", c.GetLease(), "lease mode: strict, leased or available")
 	s.StringVar(&c.UsageLog, "usage-log", c.GetUsageLog(), "usage log mode: forwarded (to a SIEM), durable or buffered")

@@ -127,6 +127,8 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 	case vaultpb.KeyAction_KEY_ACTION_DESTROY:
 		c.SuggestFor = []string{"delete", "remove", "rm"}
 		c.Flags().Var(cli.Period{Into: &req.After}, "after", "waiting period before destruction, for example 7d (default: the class's minimum)")
+		c.Flags().BoolVar(&req.OverrideInUse, "override-in-use", false,
+			"destroy it although its class protects versions in use, and even if callers still ask for it; needs --reason")
 	}
 	return c
 }

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -32,7 +34,8 @@ func (p *planner) planClasses(ctx context.Context) error {
 		switch {
 		case have == nil:
 			p.add(ofClass, want.GetName(), create, neutral, func(ctx context.Context) error {
-				return errOf(p.client.CreateClass(ctx, &vaultpb.CreateClassRequest{Class: want}))
+				reply, err := p.client.CreateClass(ctx, &vaultpb.CreateClassRequest{Class: want})
+				return cmp.Or(err, advice.CheckProtection(want, reply.GetClass()))
 			}).compare(classForm, have, want).need(needs...).provide(subject(ofClass, want.GetName()))
 		case have.GetBuiltIn():
 			return invalid(ofClass, want.GetName(), errors.New("it is built in and cannot be changed: give your own class another name"))
@@ -77,7 +80,7 @@ func (p *planner) updateClass(ctx context.Context, have, want *vaultpb.Class, ne
 			if err == nil {
 				revision = reply.GetClass().GetRevision()
 			}
-			return err
+			return cmp.Or(err, advice.CheckProtection(to, reply.GetClass()))
 		})
 		c := p.add(ofClass, name, update, effectOf(len(fsm.Lowered(was, is)) > 0, len(lower) > 0), write).
 			compare(classForm, from, to).need(needs...).provide(subject(ofClass, name))

@@ -1,0 +1,157 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, inUse, decides that when the destruction
+// is ordered, when a node reports on the version, and on the date. No rule here checks the feature level, because no class has the
+// setting below level 4.
+
+// InUse is why a version counts as being in use. The values are stored, and appear in events and in the API.
+type InUse string
+
+// The causes.
+const (
+	InUseAsked      InUse = "asked"      // a caller with the right asked for it while it was scheduled for destruction
+	InUseUsed       InUse = "used"       // it was used within the class's period
+	InUseHandedOut  InUse = "handed-out" // its clients keep the secret, and may call only when they start
+	InUseUnrecorded InUse = "unrecorded" // uses within the class's period may have been lost
+)
+
+// HeldDestruction is a destruction that has lost its date because the version is in use.
+type HeldDestruction struct {
+	Cause InUse `cbor:"1,keyasint,omitempty"`
+	// Wait is the waiting period that was ordered. It starts again if the version is reported as compromised.
+	Wait time.Duration `cbor:"2,keyasint,omitempty"`
+}
+
+// Protects reports whether the key's class keeps the version from being destroyed while it is in use.
+func (s *State) Protects(k *Key, v *KeyVersion) bool {
+	class := s.Classes().Record(k.Class)
+	return class != nil && class.ProtectInUse != 0 && v.State < StateDestroying && v.CompromisedAt.IsZero() && !v.InUseOverridden
+}
+
+// inUse returns why a destruction that is ordered at a time needs an override, and a clause that says so. Both are empty if it needs none.
+func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (InUse, string) {
+	if !s.Protects(k, v) {
+		return "", ""
+	}
+	class := s.Classes().Record(k.Class)
+	recent := func(t Time) bool { return !t.IsZero() && ordered.Before(t.Add(class.ProtectInUse)) }
+	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	switch since := s.recordedSince(class); {
+	case recent(use.LastAsked):
+		return InUseAsked, "a caller asked for it at " + stamp(use.LastAsked) + ", while it was scheduled for destruction"
+	case recent(use.LastUsed):
+		return InUseUsed, "it was used at " + stamp(use.LastUsed)
+	case k.Kind().HandedOut():
+		return InUseHandedOut, "it is handed out to clients"
+	case recent(since) && v.CreatedAt.Before(since):
+		return InUseUnrecorded, "the record of its uses is complete only since " + stamp(since)
+	}
+	return "", ""
+}
+
+// recordedSince is the time from which the ledger has the uses of a class's keys. A node normally reports within seconds, but one that
+// decrypted without a quorum and was then removed has never reported that.
+func (s *State) recordedSince(class *Class) Time {
+	if former := s.cluster.Former; class.DecryptWithoutQuorum != 0 && len(former) > 0 {
+		return max(s.ledger.Since, former[len(former)-1].LeftAt)
+	}
+	return s.ledger.Since
+}
+
+// NeedsOverride returns the refusal to destroy a version (0: the whole key) that is in use, or nil. It also answers for an active version,
+// so that a caller can ask before it stops the key.
+func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
+	target := string(k.Name)
+	if version != 0 {
+		target += fmt.Sprintf(" --version %d", version)
+	}
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		if cause, why := s.inUse(k, v, now); cause != "" && v.DestroyAt.IsZero() && (version == 0 || version == v.Version) {
+			return refuse(CodeState, "class %s protects key %s version %d, because %s; to destroy it anyway, run: "+
+				"conclave key destroy %s --override-in-use --reason WHY", k.Class, k.Name, v.Version, why, target)
+		}
+	}
+	return nil
+}
+
+// DependsOnUses returns the key whose latest uses decide the command, or nil. The proposer should have the nodes report them first.
+func (s *State) DependsOnUses(c Command) *Key {
+	var (
+		k       *Key
+		version Version
+	)
+	if order, is := c.(ChangeKey); is && order.Action == ActionDestroy && !order.OverrideInUse {
+		k, version = s.KeyRecord(order.Name), order.Version
+	} else if due, is := c.(ExecuteDue); is && due.Kind == DueDestroy {
+		k, version = s.KeyRecord(KeyName(due.Subject)), due.Version
+	}
+	protected := func(v KeyVersion) bool { return (version == 0 || version == v.Version) && s.Protects(k, &v) }
+	if k == nil || !slices.ContainsFunc(k.Versions, protected) {
+		return nil
+	}
+	return k
+}
+
+// checkInUse lets a restore repeat any destruction: it gets no date, and the next order is checked.
+func (c ChangeKey) checkInUse(x *execution, k *Key) error {
+	switch {
+	case c.OverrideInUse && c.Action != ActionDestroy:
+		return invalid("only destroy takes an override, not %s", c.Action.Verb())
+	case c.OverrideInUse && strings.TrimSpace(c.Reason) == "":
+		return invalid("an override needs a reason (--reason), which is recorded for auditors")
+	case c.OverrideInUse || c.Action != ActionDestroy || x.alone:
+		return nil
+	}
+	return x.state.NeedsOverride(k, c.Version, x.state.now)
+}
+
+// settleProtection updates the hold and the override of a version that the command has changed, and returns what its event adds.
+func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail string) {
+	switch {
+	case c.OverrideInUse:
+		detail = " override=in-use"
+		if cause, _ := x.state.inUse(k, v, x.state.now); cause != "" {
+			detail += " in_use=" + string(cause)
+		}
+		v.Held, v.InUseOverridden = nil, true
+	case c.Action == ActionDestroy || c.Action == ActionCancelDestroy:
+		v.Held, v.InUseOverridden = nil, false
+	case c.meaning() == ActionCompromise && v.Held != nil:
+		// The former date may have passed. A report needs no approval, so it must not destroy anything at once.
+		wait := max(v.Held.Wait, x.state.Classes().Record(k.Class).MinDestroyWait)
+		v.Held, v.DestroyAt = nil, x.state.now.Add(wait)
+		detail = " destroy_at=" + stamp(v.DestroyAt)
+	}
+	return detail
+}
+
+// holdIfInUse takes the date from a version's destruction if it needs an override, and reports whether it did. The class's period counts
+// back from the order, because nobody could use the version afterwards. The event names no caller: see Misuse.
+func (k *Key) holdIfInUse(x *execution, version Version) bool {
+	v, _ := k.Version(version)
+	if v.DestroyAt.IsZero() {
+		return false
+	}
+	cause, why := x.state.inUse(k, &v, v.ChangedAt)
+	if cause == "" {
+		return false
+	}
+	x.emit(Event{
+		Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: version,
+		Reason: "its destruction waits for an officer, because " + why, Detail: "destroy_at=" + stamp(v.DestroyAt) + " in_use=" + string(cause),
+	})
+	v.Held, v.DestroyAt = &HeldDestruction{Cause: cause, Wait: v.DestroyAt.Sub(v.ChangedAt)}, 0
+	k.putVersion(x, v)
+	return true
+}
+
+// CountHeld is how many versions have a HeldDestruction.
+func (s Schedule) CountHeld() int { return s.state.heldDestructions }

@@ -1,0 +1,22 @@
+package console_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/conclave-vault/conclave/transport/transporttest"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func TestAVersionInUseIsDestroyedOnlyWithTheBoxTicked(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	admin := c.Client(nil)
+	create(t, admin, "k", "ed25519")
+	c.Protect("k")
+	must(admin.Sign(t.Context(), &vaultpb.SignRequest{Name: "k", Data: []byte("m")}))
+	must(admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "k", Action: vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, Reason: "old"}))
+	v := loggedIn(t, c, c.AdminCertificate)
+	v.get("change?name=k&do=destroy").says("because it was used", "Destroy it although it is in use")
+	v.send(http.MethodPost, "change", v.form("reason", "closed", "confirm", "k")).says("Version 1: deactivated becomes")
+	v.send(http.MethodPost, "change", v.form("reason", "closed", "confirm", "k", "override", "yes")).says("ordered with an override")
+}

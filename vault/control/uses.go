@@ -1,0 +1,44 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+const kindReportUses = "report-uses"
+
+type reportUsesQuery struct {
+	Key fsm.KeyName `cbor:"key"`
+}
+
+// OnCollectUses registers, before Run, how this node commits what it has not yet reported about a key.
+func (p *Plane) OnCollectUses(report func(context.Context, *fsm.Key) error) {
+	Handle(p, kindReportUses, func(ctx context.Context, q reportUsesQuery) (struct{}, error) {
+		if k := p.State().KeyRecord(q.Key); k != nil {
+			return struct{}{}, report(ctx, k)
+		}
+		return struct{}{}, nil
+	})
+}
+
+// CollectUses has every node that is not drained commit the uses on which a command depends, which it would otherwise report some
+// seconds or minutes later. For most commands it does nothing. The error names the nodes that did not confirm.
+func (p *Plane) CollectUses(ctx context.Context, c fsm.Command) error {
+	s := p.State()
+	k := s.DependsOnUses(c)
+	if k == nil {
+		return nil
+	}
+	return errors.Join(AskAll(ctx, p, s, func(ctx context.Context, n fsm.Node) error {
+		if n.DrainedAt != 0 {
+			return nil
+		}
+		if _, err := Ask[struct{}](ctx, p, n.ID, kindReportUses, reportUsesQuery{k.Name}); err != nil {
+			return fmt.Errorf("node %s has not reported its uses of key %s; start, drain or remove it: %w", n.ID, k.Name, err)
+		}
+		return nil
+	})...)
+}
