@@ -137,6 +137,7 @@ type Vault struct {
 	Crypto       *Crypto
 	Classes      *Classes
 	Uses         *Uses
+	Dependants   *Dependants
 	Backups      *Backups
 	Minutes      *Minutes
 	Misuse       *misuse.Monitor
@@ -229,6 +230,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
+	v.Dependants = &Dependants{plane: v.Control, keys: v.Keys, uses: v.Uses, access: v.Access}
 	v.due = &scheduler{plane: v.Control, keys: v.Keys}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -30,28 +29,6 @@ func EndsRevoking(ctx context.Context, c Catalog, req *vaultpb.ChangeKeyRequest)
 	}
 	return fmt.Sprintf("Version %d of %s has issued certificates that have not expired, such as %s. "+
 		"It will no longer sign CRLs or OCSP responses for them.", one.GetVersion(), req.GetName(), one.GetSerial()), nil
-}
-
-// WillEndRevoking is EndsRevoking for the planned ends of a key, a line for each version.
-func WillEndRevoking(ctx context.Context, c Catalog, k *vaultpb.Key) (lines []string, _ error) {
-	for _, v := range k.GetVersions() {
-		end := v.GetOriginatorPeriodEndsAt()
-		if k.GetIssues() != string(fsm.IssuesX509) || end == nil || v.GetState() != "active" && v.GetState() != "suspended" {
-			continue
-		}
-		one, err := findIssued(ctx, c, k.GetName(), func(one *vaultpb.Issued) bool {
-			return one.GetVersion() == v.GetVersion() && one.GetNotAfter().AsTime().After(end.AsTime())
-		})
-		if err != nil {
-			return lines, err
-		}
-		if one != nil {
-			lines = append(lines, fmt.Sprintf("version %d of %s is deactivated on %s, and has issued certificates that last longer, such as "+
-				"%s; from then on it cannot sign CRLs or OCSP responses for them",
-				v.GetVersion(), k.GetName(), end.AsTime().Format(time.DateOnly), one.GetSerial()))
-		}
-	}
-	return lines, nil
 }
 
 func findIssued(ctx context.Context, c Catalog, name string, wanted func(*vaultpb.Issued) bool) (*vaultpb.Issued, error) {

@@ -20,19 +20,18 @@ func TestARestrictionNamesTheCopiesOfItsVersions(t *testing.T) {
 	for range 5 {
 		k.Copies = append(k.Copies, &vaultpb.KeyCopy{Version: 3, RecipientSha256: "ab"})
 	}
-	const destroy, revoke = vaultpb.KeyAction_KEY_ACTION_DESTROY, vaultpb.KeyAction_KEY_ACTION_REVOKE
+	const suspend, revoke = vaultpb.KeyAction_KEY_ACTION_SUSPEND, vaultpb.KeyAction_KEY_ACTION_REVOKE
 	for _, c := range []struct {
 		version  uint32
 		action   vaultpb.KeyAction
 		warnings int
 		want     string
 	}{
-		{1, destroy, 1, "version 1 went to a recipient that conclave key history shows"},
+		{1, suspend, 1, "version 1 went to a recipient that conclave key history shows"},
 		{2, revoke, 1, "version 2 went to AWS KMS, id"},
-		{2, destroy, 2, advice.AWSDurability},
-		{3, destroy, 1, "sha256:ab"},
-		{0, destroy, 2, "shows 2 more"},
-		{4, destroy, 0, ""},
+		{3, suspend, 1, "sha256:ab"},
+		{0, suspend, 1, "shows 2 more"},
+		{4, suspend, 0, ""},
 		{0, vaultpb.KeyAction_KEY_ACTION_RESUME, 0, ""},
 	} {
 		if got := advice.Copies(k, c.version, c.action); len(got) != c.warnings || !strings.Contains(strings.Join(got, "\n"), c.want) {

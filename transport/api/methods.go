@@ -18,6 +18,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Keys_RotateKey_FullMethodName:       {Cost: pipeline.KeyGeneration, Relayed: true},
 	vaultpb.Keys_ChangeKey_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_CheckKeyChange_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_ListDependants_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_GetPublicKey_FullMethodName:    {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Keys_SetBudget_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_ReleaseKeys_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},

@@ -52,6 +52,11 @@ func (c *Client) CheckKeyChange(ctx context.Context, in *vaultpb.ChangeKeyReques
 	return invoke[vaultpb.CheckKeyChangeReply](ctx, c, vaultpb.Keys_CheckKeyChange_FullMethodName, in, opts)
 }
 
+// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
+func (c *Client) ListDependants(ctx context.Context, in *vaultpb.ListDependantsRequest, opts ...grpc.CallOption) (*vaultpb.ListDependantsReply, error) {
+	return invoke[vaultpb.ListDependantsReply](ctx, c, vaultpb.Keys_ListDependants_FullMethodName, in, opts)
+}
+
 // GetPublicKey returns the public key of a key version.
 func (c *Client) GetPublicKey(ctx context.Context, in *vaultpb.GetPublicKeyRequest, opts ...grpc.CallOption) (*vaultpb.PublicKeyReply, error) {
 	return invoke[vaultpb.PublicKeyReply](ctx, c, vaultpb.Keys_GetPublicKey_FullMethodName, in, opts)

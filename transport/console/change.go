@@ -103,8 +103,8 @@ type changeView struct {
 	Warnings  []string
 	Halted    bool // no node could make a new version
 	Stops     bool // somebody would notice
-	Oversees  bool
-	Recent    recent
+	Findings  []advice.Finding
+	Ask       string // the page with the findings, which the form of an urgent change does not wait for
 	RequestID string
 	Typed     string // the reason
 	Here      string // for the way back from the second factor
@@ -170,16 +170,18 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 		return err
 	}
 	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), stops, revoking}, func(s string) bool { return s == "" })
-	view.Warnings = append(view.Warnings, advice.Copies(view.Key, req.GetVersion(), req.GetAction())...)
 	if view.action == rotate {
 		view.Halted, view.Warnings = v.halted(), afterRotation(view.Key)
 	}
-	if view.Stops = view.Final || req.GetAction() == vaultpb.KeyAction_KEY_ACTION_SUSPEND; view.Stops {
-		if view.Oversees, err = v.may(string(fsm.ReadGrants), req.GetName()); view.Oversees {
-			view.Recent = v.recentUses(req.GetName())
-		}
+	view.Stops = view.Final || advice.Urgent(req)
+	if advice.Urgent(req) && v.get("dependants") == "" {
+		view.Warnings = append(view.Warnings, advice.Copies(view.Key, req.GetVersion(), req.GetAction())...)
+		view.Ask = to("change", "name", req.GetName(), "do", view.Name, "version", v.get("version"), "dependants", "show")
+	} else if view.Stops {
+		q := &vaultpb.ListDependantsRequest{Name: req.GetName(), Version: req.GetVersion()}
+		view.Findings = advice.AskDependants(v.ctx(), v, q, advice.KeyPatience).Findings()
 	}
-	return err
+	return nil
 }
 
 // afterRotation is what a new version does not settle.

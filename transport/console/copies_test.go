@@ -19,5 +19,5 @@ func TestAKeysPageAndItsRestrictionsShowExportedCopies(t *testing.T) {
 	v.get("key?name=k").says("Exported copies", "To AWS KMS, the-id")
 	v.get("change?name=k&do=compromise").says("does not reach the exported copies", "AWS KMS, the-id", "!durability")
 	must(admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "k", Action: vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, Reason: "old"}))
-	v.get("change?name=k&do=destroy").says("does not reach the exported copies", "does not guarantee the durability")
+	v.get("change?name=k&do=destroy").says("no change here reaches: AWS KMS, the-id", "does not guarantee the durability")
 }

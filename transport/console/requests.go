@@ -155,6 +155,7 @@ func (v *visit) showRequest(problem error) error {
 	}
 	f := frame{Title: quote.Line(r.Brief.Headline), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
 	f.Slower = v.reportWallets(&r)
+	r.Brief.ReportDependants(v.ctx(), v, r.GetId())
 	return v.render("request", f.with(problem), r)
 }
 

@@ -172,6 +172,7 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 		r.warn("min_encryption_version is %d and only rises, because the versions below it are permanently deactivated", is)
 	}
 	r.warnOfRotation(k)
+	r.warnOfDependants(ctx)
 	return r.describe(ctx, k, inForce(k, nil))
 }
 
@@ -209,6 +210,9 @@ func (r catalog) trim(ctx context.Context) (any, error) {
 		}
 	}
 	k, err = r.change(ctx, k, vaultpb.KeyAction_KEY_ACTION_DESTROY, "trimmed", trimmed)
+	if err == nil {
+		r.warnOfDependants(ctx)
+	}
 	return r.describe(ctx, k, inForce(k, err))
 }
 
@@ -225,6 +229,9 @@ func (r catalog) softDelete(ctx context.Context) (any, error) {
 	k, err := r.existing(ctx)
 	if err == nil && !softDeleted(k) {
 		k, err = r.order(ctx, 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND, softDeletion)
+	}
+	if err == nil {
+		r.warnOfDependants(ctx)
 	}
 	return r.describe(ctx, k, inForce(k, err))
 }

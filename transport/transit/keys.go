@@ -382,6 +382,9 @@ func (r catalog) change(ctx context.Context, k *vaultpb.Key, action vaultpb.KeyA
 
 func (r catalog) order(ctx context.Context, version uint32, action vaultpb.KeyAction, reason string) (*vaultpb.Key, error) {
 	reply, err := r.keys.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{RequestId: newID(), Name: r.key(), Version: version, Action: action, Reason: reason})
+	if action != vaultpb.KeyAction_KEY_ACTION_RESUME {
+		r.restricted = append(r.restricted, version)
+	}
 	return r.recorded(ctx, reply, err)
 }
 

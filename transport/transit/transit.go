@@ -61,6 +61,9 @@ type request struct {
 	code      int    // of the answer; 0: 200
 	auth      object // of a login
 	warnings  []string
+
+	restricted []uint32 // the key versions whose use the request has ended or narrowed; 0 stands for all
+
 }
 
 // object is one of JSON. As an answer it is put into Vault's envelope; a plain one is not.

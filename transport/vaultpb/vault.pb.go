@@ -3697,6 +3697,620 @@ func (x *CheckKeyChangeReply) GetNeedsOverride() string {
 	return ""
 }
 
+type ListDependantsRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // one key; empty: the keys that the filters select
+	Version         uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // only with name; 0: every version that is not destroyed
+	Prefix          string                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`    // this and the next four fields are the filters of ListKeys, and cannot be combined with name
+	States          []string               `protobuf:"bytes,4,rep,name=states,proto3" json:"states,omitempty"`
+	Classes         []string               `protobuf:"bytes,5,rep,name=classes,proto3" json:"classes,omitempty"`
+	Algorithms      []string               `protobuf:"bytes,6,rep,name=algorithms,proto3" json:"algorithms,omitempty"`
+	Labels          []string               `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty"`
+	Old             bool                   `protobuf:"varint,8,opt,name=old,proto3" json:"old,omitempty"`                                                // only versions below the primary one whose destruction is not scheduled
+	EndingWithin    *durationpb.Duration   `protobuf:"bytes,9,opt,name=ending_within,json=endingWithin,proto3" json:"ending_within,omitempty"`           // only versions that a date ends or narrows within this time, before or after now
+	IdleFor         *durationpb.Duration   `protobuf:"bytes,10,opt,name=idle_for,json=idleFor,proto3" json:"idle_for,omitempty"`                         // decides obstacles, and hides no caller; absent: since the version was created
+	ApprovalRequest string                 `protobuf:"bytes,11,opt,name=approval_request,json=approvalRequest,proto3" json:"approval_request,omitempty"` // id of an open request about the named key, whose approvers need no right to read the key
+	PageSize        int32                  `protobuf:"varint,12,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`                     // in keys; 0: 100; at most 1000; a page may be empty and still have a next one
+	PageToken       string                 `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ListDependantsRequest) Reset() {
+	*x = ListDependantsRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDependantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDependantsRequest) ProtoMessage() {}
+
+func (x *ListDependantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDependantsRequest.ProtoReflect.Descriptor instead.
+func (*ListDependantsRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ListDependantsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ListDependantsRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ListDependantsRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListDependantsRequest) GetStates() []string {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetClasses() []string {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetAlgorithms() []string {
+	if x != nil {
+		return x.Algorithms
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetOld() bool {
+	if x != nil {
+		return x.Old
+	}
+	return false
+}
+
+func (x *ListDependantsRequest) GetEndingWithin() *durationpb.Duration {
+	if x != nil {
+		return x.EndingWithin
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetIdleFor() *durationpb.Duration {
+	if x != nil {
+		return x.IdleFor
+	}
+	return nil
+}
+
+func (x *ListDependantsRequest) GetApprovalRequest() string {
+	if x != nil {
+		return x.ApprovalRequest
+	}
+	return ""
+}
+
+func (x *ListDependantsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListDependantsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListDependantsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*VersionDependants   `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`                                        // by key and version
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDependantsReply) Reset() {
+	*x = ListDependantsReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDependantsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDependantsReply) ProtoMessage() {}
+
+func (x *ListDependantsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDependantsReply.ProtoReflect.Descriptor instead.
+func (*ListDependantsReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListDependantsReply) GetItems() []*VersionDependants {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListDependantsReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListDependantsReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// VersionDependants is what depends on one key version. Stored ciphertexts and offline verifiers cannot be seen.
+type VersionDependants struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	Key                  string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Version              uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	State                string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Callers              []*VersionCaller       `protobuf:"bytes,4,rep,name=callers,proto3" json:"callers,omitempty"`                                   // however long ago they called, the latest first
+	CallersHidden        bool                   `protobuf:"varint,5,opt,name=callers_hidden,json=callersHidden,proto3" json:"callers_hidden,omitempty"` // names need usage.list, or the right to list the key's grants
+	OtherUses            uint64                 `protobuf:"varint,6,opt,name=other_uses,json=otherUses,proto3" json:"other_uses,omitempty"`             // by callers beyond the number that a node keeps for a version
+	LastUsedAt           *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_used_at,json=lastUsedAt,proto3" json:"last_used_at,omitempty"`         // absent: no recorded use
+	RecordedSince        *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=recorded_since,json=recordedSince,proto3" json:"recorded_since,omitempty"`  // the version's creation, or the end of the last gap that is not brief
+	Gaps                 []*RecordGap           `protobuf:"bytes,9,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	HeldBy               string                 `protobuf:"bytes,10,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                             // what needs a key of this kind without calling: object-clients, tang-bindings or wallet-funds; empty: nothing
+	Certificates         uint64                 `protobuf:"varint,11,opt,name=certificates,proto3" json:"certificates,omitempty"`                                              // that it issued and that have not expired, including revoked ones
+	CertificatesExpireAt *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=certificates_expire_at,json=certificatesExpireAt,proto3" json:"certificates_expire_at,omitempty"` // the last of them
+	Copies               []*KeyCopy             `protobuf:"bytes,13,rep,name=copies,proto3" json:"copies,omitempty"`                                                           // a copy with neither a cloud nor a recipient is one of which only the date is known
+	Ends                 []*VersionEnd          `protobuf:"bytes,14,rep,name=ends,proto3" json:"ends,omitempty"`                                                               // the coming ones; with ending_within, those within that time
+	// Why conclave bulk retire skips the version: current, reserved, used, new, gap, certificates, cloud-copy, or the value of held_by.
+	Obstacles     []string `protobuf:"bytes,15,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	NeedsOverride bool     `protobuf:"varint,16,opt,name=needs_override,json=needsOverride,proto3" json:"needs_override,omitempty"` // its class protects it as in use, so only an override destroys it
+	// Only for the version in use: callers who signed, encrypted or issued only with earlier ones, and get this one unless they name another.
+	EarlierCallers []*VersionCaller `protobuf:"bytes,30,rep,name=earlier_callers,json=earlierCallers,proto3" json:"earlier_callers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *VersionDependants) Reset() {
+	*x = VersionDependants{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionDependants) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionDependants) ProtoMessage() {}
+
+func (x *VersionDependants) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionDependants.ProtoReflect.Descriptor instead.
+func (*VersionDependants) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *VersionDependants) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *VersionDependants) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *VersionDependants) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *VersionDependants) GetCallers() []*VersionCaller {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetCallersHidden() bool {
+	if x != nil {
+		return x.CallersHidden
+	}
+	return false
+}
+
+func (x *VersionDependants) GetOtherUses() uint64 {
+	if x != nil {
+		return x.OtherUses
+	}
+	return 0
+}
+
+func (x *VersionDependants) GetLastUsedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastUsedAt
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetRecordedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RecordedSince
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetGaps() []*RecordGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
+	}
+	return ""
+}
+
+func (x *VersionDependants) GetCertificates() uint64 {
+	if x != nil {
+		return x.Certificates
+	}
+	return 0
+}
+
+func (x *VersionDependants) GetCertificatesExpireAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CertificatesExpireAt
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetCopies() []*KeyCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetEnds() []*VersionEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetNeedsOverride() bool {
+	if x != nil {
+		return x.NeedsOverride
+	}
+	return false
+}
+
+func (x *VersionDependants) GetEarlierCallers() []*VersionCaller {
+	if x != nil {
+		return x.EarlierCallers
+	}
+	return nil
+}
+
+// VersionCaller sums up one identity's uses of a version for one action.
+type VersionCaller struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Principal     string                 `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	Action        string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // of the last use; it identifies a Tang client, whose principal is the node
+	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	First         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=first,proto3" json:"first,omitempty"`
+	Last          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
+	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // only in earlier_callers: the version that it used last
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionCaller) Reset() {
+	*x = VersionCaller{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionCaller) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionCaller) ProtoMessage() {}
+
+func (x *VersionCaller) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionCaller.ProtoReflect.Descriptor instead.
+func (*VersionCaller) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *VersionCaller) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *VersionCaller) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *VersionCaller) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *VersionCaller) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *VersionCaller) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *VersionCaller) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *VersionCaller) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// RecordGap is a time for which uses may be missing from an answer.
+type RecordGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`     // empty: the whole cluster, or callers_hidden is set
+	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`   // one word, such as unreachable
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // for people
+	From          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`     // absent: from the beginning
+	To            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
+	Brief         bool                   `protobuf:"varint,6,opt,name=brief,proto3" json:"brief,omitempty"` // only the last seconds before a crash; it is no obstacle
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGap) Reset() {
+	*x = RecordGap{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGap) ProtoMessage() {}
+
+func (x *RecordGap) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGap.ProtoReflect.Descriptor instead.
+func (*RecordGap) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RecordGap) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RecordGap) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *RecordGap) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecordGap) GetFrom() *timestamppb.Timestamp {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *RecordGap) GetTo() *timestamppb.Timestamp {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *RecordGap) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
+// VersionEnd is a date on which a version loses some or all of its uses.
+type VersionEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Event         string                 `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"` // end of originator period, end of recipient period or destruction
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	Done          bool                   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionEnd) Reset() {
+	*x = VersionEnd{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionEnd) ProtoMessage() {}
+
+func (x *VersionEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionEnd.ProtoReflect.Descriptor instead.
+func (*VersionEnd) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *VersionEnd) GetEvent() string {
+	if x != nil {
+		return x.Event
+	}
+	return ""
+}
+
+func (x *VersionEnd) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *VersionEnd) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
 type ResolveKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // give either name or id
@@ -3708,7 +4322,7 @@ type ResolveKeyRequest struct {
 
 func (x *ResolveKeyRequest) Reset() {
 	*x = ResolveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +4334,7 @@ func (x *ResolveKeyRequest) String() string {
 func (*ResolveKeyRequest) ProtoMessage() {}
 
 func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +4347,7 @@ func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ResolveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ResolveKeyRequest) GetName() string {
@@ -3776,7 +4390,7 @@ type ResolveKeyReply struct {
 
 func (x *ResolveKeyReply) Reset() {
 	*x = ResolveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +4402,7 @@ func (x *ResolveKeyReply) String() string {
 func (*ResolveKeyReply) ProtoMessage() {}
 
 func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +4415,7 @@ func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyReply.ProtoReflect.Descriptor instead.
 func (*ResolveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ResolveKeyReply) GetId() string {
@@ -3896,7 +4510,7 @@ type KeyReply struct {
 
 func (x *KeyReply) Reset() {
 	*x = KeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4522,7 @@ func (x *KeyReply) String() string {
 func (*KeyReply) ProtoMessage() {}
 
 func (x *KeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4535,7 @@ func (x *KeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyReply.ProtoReflect.Descriptor instead.
 func (*KeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KeyReply) GetKey() *Key {
@@ -3971,7 +4585,7 @@ type StillAdmitted struct {
 
 func (x *StillAdmitted) Reset() {
 	*x = StillAdmitted{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4597,7 @@ func (x *StillAdmitted) String() string {
 func (*StillAdmitted) ProtoMessage() {}
 
 func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4610,7 @@ func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StillAdmitted.ProtoReflect.Descriptor instead.
 func (*StillAdmitted) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StillAdmitted) GetUser() string {
@@ -4065,7 +4679,7 @@ type Key struct {
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4077,7 +4691,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4090,7 +4704,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Key) GetId() string {
@@ -4349,7 +4963,7 @@ type SkippedControl struct {
 
 func (x *SkippedControl) Reset() {
 	*x = SkippedControl{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4975,7 @@ func (x *SkippedControl) String() string {
 func (*SkippedControl) ProtoMessage() {}
 
 func (x *SkippedControl) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4988,7 @@ func (x *SkippedControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkippedControl.ProtoReflect.Descriptor instead.
 func (*SkippedControl) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SkippedControl) GetControl() string {
@@ -4435,7 +5049,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +5061,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4460,7 +5074,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *KeyVersion) GetVersion() uint32 {
@@ -4679,7 +5293,7 @@ type UseLimit struct {
 
 func (x *UseLimit) Reset() {
 	*x = UseLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +5305,7 @@ func (x *UseLimit) String() string {
 func (*UseLimit) ProtoMessage() {}
 
 func (x *UseLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +5318,7 @@ func (x *UseLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseLimit.ProtoReflect.Descriptor instead.
 func (*UseLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UseLimit) GetOperations() uint64 {
@@ -4752,7 +5366,7 @@ type KeyBudget struct {
 
 func (x *KeyBudget) Reset() {
 	*x = KeyBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +5378,7 @@ func (x *KeyBudget) String() string {
 func (*KeyBudget) ProtoMessage() {}
 
 func (x *KeyBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +5391,7 @@ func (x *KeyBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyBudget.ProtoReflect.Descriptor instead.
 func (*KeyBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *KeyBudget) GetLimit() *UseLimit {
@@ -4854,7 +5468,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4866,7 +5480,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4879,7 +5493,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Reserve) GetNode() string {
@@ -4915,7 +5529,7 @@ type SetBudgetRequest struct {
 
 func (x *SetBudgetRequest) Reset() {
 	*x = SetBudgetRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4927,7 +5541,7 @@ func (x *SetBudgetRequest) String() string {
 func (*SetBudgetRequest) ProtoMessage() {}
 
 func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4940,7 +5554,7 @@ func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBudgetRequest.ProtoReflect.Descriptor instead.
 func (*SetBudgetRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetBudgetRequest) GetRequestId() string {
@@ -4987,7 +5601,7 @@ type ReleaseKeysRequest struct {
 
 func (x *ReleaseKeysRequest) Reset() {
 	*x = ReleaseKeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4999,7 +5613,7 @@ func (x *ReleaseKeysRequest) String() string {
 func (*ReleaseKeysRequest) ProtoMessage() {}
 
 func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5012,7 +5626,7 @@ func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReleaseKeysRequest) GetRequestId() string {
@@ -5074,7 +5688,7 @@ type OrderReply struct {
 
 func (x *OrderReply) Reset() {
 	*x = OrderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5700,7 @@ func (x *OrderReply) String() string {
 func (*OrderReply) ProtoMessage() {}
 
 func (x *OrderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5713,7 @@ func (x *OrderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderReply.ProtoReflect.Descriptor instead.
 func (*OrderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OrderReply) GetIndex() uint64 {
@@ -5122,7 +5736,7 @@ type Destruction struct {
 
 func (x *Destruction) Reset() {
 	*x = Destruction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5748,7 @@ func (x *Destruction) String() string {
 func (*Destruction) ProtoMessage() {}
 
 func (x *Destruction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5761,7 @@ func (x *Destruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destruction.ProtoReflect.Descriptor instead.
 func (*Destruction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Destruction) GetBegunAt() *timestamppb.Timestamp {
@@ -5196,7 +5810,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5822,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5835,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Receipt) GetNode() string {
@@ -5303,7 +5917,7 @@ type Class struct {
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5929,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5942,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Class) GetName() string {
@@ -5525,7 +6139,7 @@ type Budget struct {
 
 func (x *Budget) Reset() {
 	*x = Budget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5537,7 +6151,7 @@ func (x *Budget) String() string {
 func (*Budget) ProtoMessage() {}
 
 func (x *Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5550,7 +6164,7 @@ func (x *Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Budget.ProtoReflect.Descriptor instead.
 func (*Budget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Budget) GetOperations() uint64 {
@@ -5587,7 +6201,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5599,7 +6213,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5612,7 +6226,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Approval) GetOperation() string {
@@ -5653,7 +6267,7 @@ type CreateClassRequest struct {
 
 func (x *CreateClassRequest) Reset() {
 	*x = CreateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5665,7 +6279,7 @@ func (x *CreateClassRequest) String() string {
 func (*CreateClassRequest) ProtoMessage() {}
 
 func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5678,7 +6292,7 @@ func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateClassRequest.ProtoReflect.Descriptor instead.
 func (*CreateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CreateClassRequest) GetRequestId() string {
@@ -5704,7 +6318,7 @@ type GetClassRequest struct {
 
 func (x *GetClassRequest) Reset() {
 	*x = GetClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +6330,7 @@ func (x *GetClassRequest) String() string {
 func (*GetClassRequest) ProtoMessage() {}
 
 func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +6343,7 @@ func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClassRequest.ProtoReflect.Descriptor instead.
 func (*GetClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetClassRequest) GetName() string {
@@ -5749,7 +6363,7 @@ type ClassReply struct {
 
 func (x *ClassReply) Reset() {
 	*x = ClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5761,7 +6375,7 @@ func (x *ClassReply) String() string {
 func (*ClassReply) ProtoMessage() {}
 
 func (x *ClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5774,7 +6388,7 @@ func (x *ClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassReply.ProtoReflect.Descriptor instead.
 func (*ClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClassReply) GetClass() *Class {
@@ -5799,7 +6413,7 @@ type ListClassesRequest struct {
 
 func (x *ListClassesRequest) Reset() {
 	*x = ListClassesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +6425,7 @@ func (x *ListClassesRequest) String() string {
 func (*ListClassesRequest) ProtoMessage() {}
 
 func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +6438,7 @@ func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesRequest.ProtoReflect.Descriptor instead.
 func (*ListClassesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
 }
 
 type ListClassesReply struct {
@@ -5837,7 +6451,7 @@ type ListClassesReply struct {
 
 func (x *ListClassesReply) Reset() {
 	*x = ListClassesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5849,7 +6463,7 @@ func (x *ListClassesReply) String() string {
 func (*ListClassesReply) ProtoMessage() {}
 
 func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5862,7 +6476,7 @@ func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesReply.ProtoReflect.Descriptor instead.
 func (*ListClassesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListClassesReply) GetItems() []*Class {
@@ -5891,7 +6505,7 @@ type UpdateClassRequest struct {
 
 func (x *UpdateClassRequest) Reset() {
 	*x = UpdateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5903,7 +6517,7 @@ func (x *UpdateClassRequest) String() string {
 func (*UpdateClassRequest) ProtoMessage() {}
 
 func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5916,7 +6530,7 @@ func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateClassRequest.ProtoReflect.Descriptor instead.
 func (*UpdateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UpdateClassRequest) GetRequestId() string {
@@ -5957,7 +6571,7 @@ type DeleteClassRequest struct {
 
 func (x *DeleteClassRequest) Reset() {
 	*x = DeleteClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5969,7 +6583,7 @@ func (x *DeleteClassRequest) String() string {
 func (*DeleteClassRequest) ProtoMessage() {}
 
 func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5982,7 +6596,7 @@ func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteClassRequest.ProtoReflect.Descriptor instead.
 func (*DeleteClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DeleteClassRequest) GetRequestId() string {
@@ -6009,7 +6623,7 @@ type CheckClassRequest struct {
 
 func (x *CheckClassRequest) Reset() {
 	*x = CheckClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6021,7 +6635,7 @@ func (x *CheckClassRequest) String() string {
 func (*CheckClassRequest) ProtoMessage() {}
 
 func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6034,7 +6648,7 @@ func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassRequest.ProtoReflect.Descriptor instead.
 func (*CheckClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CheckClassRequest) GetClass() *Class {
@@ -6065,7 +6679,7 @@ type CheckClassReply struct {
 
 func (x *CheckClassReply) Reset() {
 	*x = CheckClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6691,7 @@ func (x *CheckClassReply) String() string {
 func (*CheckClassReply) ProtoMessage() {}
 
 func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6704,7 @@ func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassReply.ProtoReflect.Descriptor instead.
 func (*CheckClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CheckClassReply) GetRaised() []string {
@@ -6148,7 +6762,7 @@ type ClassEffect struct {
 
 func (x *ClassEffect) Reset() {
 	*x = ClassEffect{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6160,7 +6774,7 @@ func (x *ClassEffect) String() string {
 func (*ClassEffect) ProtoMessage() {}
 
 func (x *ClassEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6173,7 +6787,7 @@ func (x *ClassEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassEffect.ProtoReflect.Descriptor instead.
 func (*ClassEffect) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClassEffect) GetKey() string {
@@ -6217,7 +6831,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6843,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6856,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Barrier) GetState() string {
@@ -6285,7 +6899,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6911,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6924,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Grace) GetNode() string {
@@ -6344,7 +6958,7 @@ type GetPublicKeyRequest struct {
 
 func (x *GetPublicKeyRequest) Reset() {
 	*x = GetPublicKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6970,7 @@ func (x *GetPublicKeyRequest) String() string {
 func (*GetPublicKeyRequest) ProtoMessage() {}
 
 func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6983,7 @@ func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublicKeyRequest.ProtoReflect.Descriptor instead.
 func (*GetPublicKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetPublicKeyRequest) GetName() string {
@@ -6400,7 +7014,7 @@ type PublicKeyReply struct {
 
 func (x *PublicKeyReply) Reset() {
 	*x = PublicKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +7026,7 @@ func (x *PublicKeyReply) String() string {
 func (*PublicKeyReply) ProtoMessage() {}
 
 func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +7039,7 @@ func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyReply.ProtoReflect.Descriptor instead.
 func (*PublicKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PublicKeyReply) GetKey() string {
@@ -6479,7 +7093,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6491,7 +7105,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6504,7 +7118,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BatchRequest) GetItems() []*Item {
@@ -6524,7 +7138,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6536,7 +7150,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6549,7 +7163,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BatchReply) GetItems() []*ItemReply {
@@ -6593,7 +7207,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +7219,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +7232,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Item) GetId() uint64 {
@@ -6850,7 +7464,7 @@ type ItemReply struct {
 
 func (x *ItemReply) Reset() {
 	*x = ItemReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7476,7 @@ func (x *ItemReply) String() string {
 func (*ItemReply) ProtoMessage() {}
 
 func (x *ItemReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7489,7 @@ func (x *ItemReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReply.ProtoReflect.Descriptor instead.
 func (*ItemReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ItemReply) GetId() uint64 {
@@ -7088,7 +7702,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7100,7 +7714,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7113,7 +7727,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ItemError) GetKind() string {
@@ -7150,7 +7764,7 @@ type SignRequest struct {
 
 func (x *SignRequest) Reset() {
 	*x = SignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7162,7 +7776,7 @@ func (x *SignRequest) String() string {
 func (*SignRequest) ProtoMessage() {}
 
 func (x *SignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7175,7 +7789,7 @@ func (x *SignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRequest.ProtoReflect.Descriptor instead.
 func (*SignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SignRequest) GetName() string {
@@ -7228,7 +7842,7 @@ type SignReply struct {
 
 func (x *SignReply) Reset() {
 	*x = SignReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7854,7 @@ func (x *SignReply) String() string {
 func (*SignReply) ProtoMessage() {}
 
 func (x *SignReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7867,7 @@ func (x *SignReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignReply.ProtoReflect.Descriptor instead.
 func (*SignReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SignReply) GetKey() string {
@@ -7322,7 +7936,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7334,7 +7948,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7347,7 +7961,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *VerifyRequest) GetName() string {
@@ -7413,7 +8027,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7425,7 +8039,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7438,7 +8052,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *VerifyReply) GetValid() bool {
@@ -7494,7 +8108,7 @@ type MacRequest struct {
 
 func (x *MacRequest) Reset() {
 	*x = MacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7506,7 +8120,7 @@ func (x *MacRequest) String() string {
 func (*MacRequest) ProtoMessage() {}
 
 func (x *MacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7519,7 +8133,7 @@ func (x *MacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacRequest.ProtoReflect.Descriptor instead.
 func (*MacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MacRequest) GetName() string {
@@ -7557,7 +8171,7 @@ type MacReply struct {
 
 func (x *MacReply) Reset() {
 	*x = MacReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7569,7 +8183,7 @@ func (x *MacReply) String() string {
 func (*MacReply) ProtoMessage() {}
 
 func (x *MacReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7582,7 +8196,7 @@ func (x *MacReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacReply.ProtoReflect.Descriptor instead.
 func (*MacReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MacReply) GetKey() string {
@@ -7641,7 +8255,7 @@ type VerifyMacRequest struct {
 
 func (x *VerifyMacRequest) Reset() {
 	*x = VerifyMacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7653,7 +8267,7 @@ func (x *VerifyMacRequest) String() string {
 func (*VerifyMacRequest) ProtoMessage() {}
 
 func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7666,7 +8280,7 @@ func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMacRequest.ProtoReflect.Descriptor instead.
 func (*VerifyMacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *VerifyMacRequest) GetName() string {
@@ -7722,7 +8336,7 @@ type Bare struct {
 
 func (x *Bare) Reset() {
 	*x = Bare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7734,7 +8348,7 @@ func (x *Bare) String() string {
 func (*Bare) ProtoMessage() {}
 
 func (x *Bare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7747,7 +8361,7 @@ func (x *Bare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bare.ProtoReflect.Descriptor instead.
 func (*Bare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Bare) GetAssociatedData() []byte {
@@ -7772,7 +8386,7 @@ type EncryptRequest struct {
 
 func (x *EncryptRequest) Reset() {
 	*x = EncryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7784,7 +8398,7 @@ func (x *EncryptRequest) String() string {
 func (*EncryptRequest) ProtoMessage() {}
 
 func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7797,7 +8411,7 @@ func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptRequest.ProtoReflect.Descriptor instead.
 func (*EncryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *EncryptRequest) GetName() string {
@@ -7850,7 +8464,7 @@ type EncryptReply struct {
 
 func (x *EncryptReply) Reset() {
 	*x = EncryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7862,7 +8476,7 @@ func (x *EncryptReply) String() string {
 func (*EncryptReply) ProtoMessage() {}
 
 func (x *EncryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7875,7 +8489,7 @@ func (x *EncryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptReply.ProtoReflect.Descriptor instead.
 func (*EncryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *EncryptReply) GetKey() string {
@@ -7938,7 +8552,7 @@ type DecryptRequest struct {
 
 func (x *DecryptRequest) Reset() {
 	*x = DecryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7950,7 +8564,7 @@ func (x *DecryptRequest) String() string {
 func (*DecryptRequest) ProtoMessage() {}
 
 func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7963,7 +8577,7 @@ func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptRequest.ProtoReflect.Descriptor instead.
 func (*DecryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DecryptRequest) GetName() string {
@@ -8021,7 +8635,7 @@ type DecryptReply struct {
 
 func (x *DecryptReply) Reset() {
 	*x = DecryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8647,7 @@ func (x *DecryptReply) String() string {
 func (*DecryptReply) ProtoMessage() {}
 
 func (x *DecryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8660,7 @@ func (x *DecryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptReply.ProtoReflect.Descriptor instead.
 func (*DecryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DecryptReply) GetKey() string {
@@ -8099,7 +8713,7 @@ type RewrapRequest struct {
 
 func (x *RewrapRequest) Reset() {
 	*x = RewrapRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8111,7 +8725,7 @@ func (x *RewrapRequest) String() string {
 func (*RewrapRequest) ProtoMessage() {}
 
 func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8124,7 +8738,7 @@ func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapRequest.ProtoReflect.Descriptor instead.
 func (*RewrapRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RewrapRequest) GetName() string {
@@ -8191,7 +8805,7 @@ type RewrapReply struct {
 
 func (x *RewrapReply) Reset() {
 	*x = RewrapReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8203,7 +8817,7 @@ func (x *RewrapReply) String() string {
 func (*RewrapReply) ProtoMessage() {}
 
 func (x *RewrapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8216,7 +8830,7 @@ func (x *RewrapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapReply.ProtoReflect.Descriptor instead.
 func (*RewrapReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RewrapReply) GetKey() string {
@@ -8281,7 +8895,7 @@ type GenerateDataKeyRequest struct {
 
 func (x *GenerateDataKeyRequest) Reset() {
 	*x = GenerateDataKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8293,7 +8907,7 @@ func (x *GenerateDataKeyRequest) String() string {
 func (*GenerateDataKeyRequest) ProtoMessage() {}
 
 func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8306,7 +8920,7 @@ func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyRequest.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GenerateDataKeyRequest) GetName() string {
@@ -8358,7 +8972,7 @@ type GenerateDataKeyReply struct {
 
 func (x *GenerateDataKeyReply) Reset() {
 	*x = GenerateDataKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8370,7 +8984,7 @@ func (x *GenerateDataKeyReply) String() string {
 func (*GenerateDataKeyReply) ProtoMessage() {}
 
 func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8383,7 +8997,7 @@ func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyReply.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GenerateDataKeyReply) GetKey() string {
@@ -8438,7 +9052,7 @@ type GetTangAdvertisementRequest struct {
 
 func (x *GetTangAdvertisementRequest) Reset() {
 	*x = GetTangAdvertisementRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8450,7 +9064,7 @@ func (x *GetTangAdvertisementRequest) String() string {
 func (*GetTangAdvertisementRequest) ProtoMessage() {}
 
 func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8463,7 +9077,7 @@ func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTangAdvertisementRequest.ProtoReflect.Descriptor instead.
 func (*GetTangAdvertisementRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetTangAdvertisementRequest) GetName() string {
@@ -8491,7 +9105,7 @@ type RecoverTangRequest struct {
 
 func (x *RecoverTangRequest) Reset() {
 	*x = RecoverTangRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8503,7 +9117,7 @@ func (x *RecoverTangRequest) String() string {
 func (*RecoverTangRequest) ProtoMessage() {}
 
 func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8516,7 +9130,7 @@ func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverTangRequest.ProtoReflect.Descriptor instead.
 func (*RecoverTangRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RecoverTangRequest) GetName() string {
@@ -8550,7 +9164,7 @@ type TangReply struct {
 
 func (x *TangReply) Reset() {
 	*x = TangReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8562,7 +9176,7 @@ func (x *TangReply) String() string {
 func (*TangReply) ProtoMessage() {}
 
 func (x *TangReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8575,7 +9189,7 @@ func (x *TangReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TangReply.ProtoReflect.Descriptor instead.
 func (*TangReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *TangReply) GetJson() []byte {
@@ -8603,7 +9217,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8615,7 +9229,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8628,7 +9242,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AgreeRequest) GetName() string {
@@ -8667,7 +9281,7 @@ type AgreeReply struct {
 
 func (x *AgreeReply) Reset() {
 	*x = AgreeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +9293,7 @@ func (x *AgreeReply) String() string {
 func (*AgreeReply) ProtoMessage() {}
 
 func (x *AgreeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +9306,7 @@ func (x *AgreeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeReply.ProtoReflect.Descriptor instead.
 func (*AgreeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AgreeReply) GetKey() string {
@@ -8747,7 +9361,7 @@ type EncapsulateRequest struct {
 
 func (x *EncapsulateRequest) Reset() {
 	*x = EncapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8759,7 +9373,7 @@ func (x *EncapsulateRequest) String() string {
 func (*EncapsulateRequest) ProtoMessage() {}
 
 func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8772,7 +9386,7 @@ func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateRequest.ProtoReflect.Descriptor instead.
 func (*EncapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *EncapsulateRequest) GetName() string {
@@ -8804,7 +9418,7 @@ type EncapsulateReply struct {
 
 func (x *EncapsulateReply) Reset() {
 	*x = EncapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8816,7 +9430,7 @@ func (x *EncapsulateReply) String() string {
 func (*EncapsulateReply) ProtoMessage() {}
 
 func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8829,7 +9443,7 @@ func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateReply.ProtoReflect.Descriptor instead.
 func (*EncapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *EncapsulateReply) GetKey() string {
@@ -8893,7 +9507,7 @@ type DecapsulateRequest struct {
 
 func (x *DecapsulateRequest) Reset() {
 	*x = DecapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8905,7 +9519,7 @@ func (x *DecapsulateRequest) String() string {
 func (*DecapsulateRequest) ProtoMessage() {}
 
 func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8918,7 +9532,7 @@ func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateRequest.ProtoReflect.Descriptor instead.
 func (*DecapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DecapsulateRequest) GetName() string {
@@ -8963,7 +9577,7 @@ type DecapsulateReply struct {
 
 func (x *DecapsulateReply) Reset() {
 	*x = DecapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8975,7 +9589,7 @@ func (x *DecapsulateReply) String() string {
 func (*DecapsulateReply) ProtoMessage() {}
 
 func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8988,7 +9602,7 @@ func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateReply.ProtoReflect.Descriptor instead.
 func (*DecapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DecapsulateReply) GetKey() string {
@@ -9041,7 +9655,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9053,7 +9667,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9066,7 +9680,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
 }
 
 type StatusReply struct {
@@ -9112,7 +9726,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9124,7 +9738,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9137,7 +9751,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -9381,7 +9995,7 @@ type Alert struct {
 
 func (x *Alert) Reset() {
 	*x = Alert{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9393,7 +10007,7 @@ func (x *Alert) String() string {
 func (*Alert) ProtoMessage() {}
 
 func (x *Alert) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9406,7 +10020,7 @@ func (x *Alert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alert.ProtoReflect.Descriptor instead.
 func (*Alert) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Alert) GetName() string {
@@ -9483,7 +10097,7 @@ type AlertEvent struct {
 
 func (x *AlertEvent) Reset() {
 	*x = AlertEvent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9495,7 +10109,7 @@ func (x *AlertEvent) String() string {
 func (*AlertEvent) ProtoMessage() {}
 
 func (x *AlertEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9508,7 +10122,7 @@ func (x *AlertEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertEvent.ProtoReflect.Descriptor instead.
 func (*AlertEvent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AlertEvent) GetId() string {
@@ -9584,7 +10198,7 @@ type AcknowledgeAlertRequest struct {
 
 func (x *AcknowledgeAlertRequest) Reset() {
 	*x = AcknowledgeAlertRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9596,7 +10210,7 @@ func (x *AcknowledgeAlertRequest) String() string {
 func (*AcknowledgeAlertRequest) ProtoMessage() {}
 
 func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9609,7 +10223,7 @@ func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeAlertRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeAlertRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AcknowledgeAlertRequest) GetRequestId() string {
@@ -9672,7 +10286,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9684,7 +10298,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9697,7 +10311,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -9960,7 +10574,7 @@ type NodeLink struct {
 
 func (x *NodeLink) Reset() {
 	*x = NodeLink{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9972,7 +10586,7 @@ func (x *NodeLink) String() string {
 func (*NodeLink) ProtoMessage() {}
 
 func (x *NodeLink) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9985,7 +10599,7 @@ func (x *NodeLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLink.ProtoReflect.Descriptor instead.
 func (*NodeLink) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *NodeLink) GetTo() string {
@@ -10044,7 +10658,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10056,7 +10670,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10069,7 +10683,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
@@ -10117,7 +10731,7 @@ type RaiseFeatureLevelRequest struct {
 
 func (x *RaiseFeatureLevelRequest) Reset() {
 	*x = RaiseFeatureLevelRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10129,7 +10743,7 @@ func (x *RaiseFeatureLevelRequest) String() string {
 func (*RaiseFeatureLevelRequest) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10142,7 +10756,7 @@ func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RaiseFeatureLevelRequest) GetRequestId() string {
@@ -10169,7 +10783,7 @@ type RaiseFeatureLevelReply struct {
 
 func (x *RaiseFeatureLevelReply) Reset() {
 	*x = RaiseFeatureLevelReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10181,7 +10795,7 @@ func (x *RaiseFeatureLevelReply) String() string {
 func (*RaiseFeatureLevelReply) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10194,7 +10808,7 @@ func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelReply.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RaiseFeatureLevelReply) GetFeatureLevel() uint32 {
@@ -10222,7 +10836,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10234,7 +10848,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10247,7 +10861,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -10281,7 +10895,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10293,7 +10907,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10306,7 +10920,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -10331,7 +10945,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10343,7 +10957,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10356,7 +10970,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
 }
 
 type ListNodesReply struct {
@@ -10370,7 +10984,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10382,7 +10996,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10395,7 +11009,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -10445,7 +11059,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10457,7 +11071,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10470,7 +11084,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Node) GetId() string {
@@ -10614,7 +11228,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10626,7 +11240,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10639,7 +11253,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -10681,7 +11295,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10693,7 +11307,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10706,7 +11320,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -10735,7 +11349,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10747,7 +11361,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10760,7 +11374,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -10803,7 +11417,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10815,7 +11429,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10828,7 +11442,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -10886,7 +11500,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10898,7 +11512,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10911,7 +11525,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -10989,7 +11603,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11001,7 +11615,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11014,7 +11628,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -11053,7 +11667,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11065,7 +11679,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11078,7 +11692,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -11091,7 +11705,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11103,7 +11717,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11116,7 +11730,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -11148,7 +11762,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11160,7 +11774,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11173,7 +11787,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -11239,7 +11853,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11251,7 +11865,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11264,7 +11878,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -11319,7 +11933,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11331,7 +11945,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11344,7 +11958,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -11372,7 +11986,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11384,7 +11998,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11397,7 +12011,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -11445,7 +12059,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11457,7 +12071,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11470,7 +12084,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -11574,7 +12188,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11586,7 +12200,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11599,7 +12213,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -11627,7 +12241,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11639,7 +12253,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11652,7 +12266,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -11686,7 +12300,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11698,7 +12312,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11711,7 +12325,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -11738,7 +12352,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11750,7 +12364,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11763,7 +12377,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -11791,7 +12405,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11803,7 +12417,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11816,7 +12430,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -11869,7 +12483,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11881,7 +12495,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11894,7 +12508,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Token) GetId() string {
@@ -12061,7 +12675,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12073,7 +12687,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12086,7 +12700,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -12201,7 +12815,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12213,7 +12827,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12226,7 +12840,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -12333,7 +12947,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12345,7 +12959,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12358,7 +12972,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Denial) GetSerial() string {
@@ -12401,7 +13015,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12413,7 +13027,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12426,7 +13040,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -12468,7 +13082,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12480,7 +13094,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12493,7 +13107,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -12531,7 +13145,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12543,7 +13157,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12556,7 +13170,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -12610,7 +13224,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12622,7 +13236,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12635,7 +13249,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -12655,7 +13269,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12667,7 +13281,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12680,7 +13294,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -12718,7 +13332,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12730,7 +13344,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12743,7 +13357,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -12805,7 +13419,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12817,7 +13431,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12830,7 +13444,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -12855,7 +13469,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12867,7 +13481,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12880,7 +13494,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -12895,7 +13509,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12907,7 +13521,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12920,7 +13534,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -12954,7 +13568,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12966,7 +13580,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12979,7 +13593,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -13025,7 +13639,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13037,7 +13651,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13050,7 +13664,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Grant) GetId() string {
@@ -13205,7 +13819,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13217,7 +13831,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13230,7 +13844,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -13273,7 +13887,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13285,7 +13899,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13298,7 +13912,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -13340,7 +13954,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13352,7 +13966,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13365,7 +13979,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -13403,7 +14017,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13415,7 +14029,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13428,7 +14042,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -13485,7 +14099,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13497,7 +14111,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13510,7 +14124,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -13553,7 +14167,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13565,7 +14179,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13578,7 +14192,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -13623,7 +14237,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13635,7 +14249,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13648,7 +14262,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -13706,7 +14320,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13718,7 +14332,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13731,7 +14345,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -13777,7 +14391,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13789,7 +14403,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13802,7 +14416,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 type ListGroupsReply struct {
@@ -13815,7 +14429,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13827,7 +14441,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13840,7 +14454,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -13869,7 +14483,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13881,7 +14495,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13894,7 +14508,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Membership) GetGroup() string {
@@ -13940,7 +14554,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13952,7 +14566,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13965,7 +14579,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -14030,7 +14644,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14042,7 +14656,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14055,7 +14669,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -14103,7 +14717,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14115,7 +14729,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14128,7 +14742,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -14155,7 +14769,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14167,7 +14781,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14180,7 +14794,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -14211,7 +14825,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14223,7 +14837,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14236,7 +14850,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Holder) GetWho() string {
@@ -14295,7 +14909,7 @@ type ReplayUsesRequest struct {
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14307,7 +14921,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14320,7 +14934,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -14431,7 +15045,7 @@ type ReplayUsesReply struct {
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14443,7 +15057,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14456,7 +15070,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -14526,7 +15140,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14538,7 +15152,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14551,7 +15165,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -14593,7 +15207,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14605,7 +15219,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14618,7 +15232,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -14702,7 +15316,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14714,7 +15328,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14727,7 +15341,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -14762,7 +15376,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14774,7 +15388,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14787,7 +15401,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -14821,7 +15435,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14833,7 +15447,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14846,7 +15460,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -14875,7 +15489,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14887,7 +15501,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14900,7 +15514,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Remnant) GetKind() string {
@@ -14940,7 +15554,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14952,7 +15566,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14965,7 +15579,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -15035,7 +15649,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15047,7 +15661,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15060,7 +15674,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -15092,7 +15706,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15104,7 +15718,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15117,7 +15731,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 type ListApprovalsReply struct {
@@ -15130,7 +15744,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15142,7 +15756,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15155,7 +15769,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -15186,7 +15800,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15198,7 +15812,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15211,7 +15825,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -15267,7 +15881,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15279,7 +15893,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15292,7 +15906,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -15327,7 +15941,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15339,7 +15953,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15352,7 +15966,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -15385,7 +15999,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15397,7 +16011,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15410,7 +16024,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -15430,7 +16044,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15442,7 +16056,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15455,7 +16069,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -15506,7 +16120,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15518,7 +16132,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15531,7 +16145,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -15678,7 +16292,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15690,7 +16304,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15703,7 +16317,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -15740,7 +16354,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15752,7 +16366,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15765,7 +16379,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *Consent) GetBy() string {
@@ -15816,7 +16430,7 @@ type PasskeyAssertion struct {
 
 func (x *PasskeyAssertion) Reset() {
 	*x = PasskeyAssertion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15828,7 +16442,7 @@ func (x *PasskeyAssertion) String() string {
 func (*PasskeyAssertion) ProtoMessage() {}
 
 func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15841,7 +16455,7 @@ func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasskeyAssertion.ProtoReflect.Descriptor instead.
 func (*PasskeyAssertion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *PasskeyAssertion) GetPublicKey() []byte {
@@ -15887,7 +16501,7 @@ type Passkey struct {
 
 func (x *Passkey) Reset() {
 	*x = Passkey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15899,7 +16513,7 @@ func (x *Passkey) String() string {
 func (*Passkey) ProtoMessage() {}
 
 func (x *Passkey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15912,7 +16526,7 @@ func (x *Passkey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Passkey.ProtoReflect.Descriptor instead.
 func (*Passkey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *Passkey) GetId() string {
@@ -15973,7 +16587,7 @@ type ListPasskeysRequest struct {
 
 func (x *ListPasskeysRequest) Reset() {
 	*x = ListPasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15985,7 +16599,7 @@ func (x *ListPasskeysRequest) String() string {
 func (*ListPasskeysRequest) ProtoMessage() {}
 
 func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15998,7 +16612,7 @@ func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysRequest.ProtoReflect.Descriptor instead.
 func (*ListPasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *ListPasskeysRequest) GetRequest() string {
@@ -16020,7 +16634,7 @@ type ListPasskeysReply struct {
 
 func (x *ListPasskeysReply) Reset() {
 	*x = ListPasskeysReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16032,7 +16646,7 @@ func (x *ListPasskeysReply) String() string {
 func (*ListPasskeysReply) ProtoMessage() {}
 
 func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16045,7 +16659,7 @@ func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysReply.ProtoReflect.Descriptor instead.
 func (*ListPasskeysReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *ListPasskeysReply) GetItems() []*Passkey {
@@ -16086,7 +16700,7 @@ type AddPasskeyRequest struct {
 
 func (x *AddPasskeyRequest) Reset() {
 	*x = AddPasskeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16098,7 +16712,7 @@ func (x *AddPasskeyRequest) String() string {
 func (*AddPasskeyRequest) ProtoMessage() {}
 
 func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16111,7 +16725,7 @@ func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPasskeyRequest.ProtoReflect.Descriptor instead.
 func (*AddPasskeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *AddPasskeyRequest) GetName() string {
@@ -16140,7 +16754,7 @@ type RevokePasskeysRequest struct {
 
 func (x *RevokePasskeysRequest) Reset() {
 	*x = RevokePasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16152,7 +16766,7 @@ func (x *RevokePasskeysRequest) String() string {
 func (*RevokePasskeysRequest) ProtoMessage() {}
 
 func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16165,7 +16779,7 @@ func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokePasskeysRequest.ProtoReflect.Descriptor instead.
 func (*RevokePasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *RevokePasskeysRequest) GetRequestId() string {
@@ -16207,7 +16821,7 @@ type SetPasskeyAddressRequest struct {
 
 func (x *SetPasskeyAddressRequest) Reset() {
 	*x = SetPasskeyAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16219,7 +16833,7 @@ func (x *SetPasskeyAddressRequest) String() string {
 func (*SetPasskeyAddressRequest) ProtoMessage() {}
 
 func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16232,7 +16846,7 @@ func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasskeyAddressRequest.ProtoReflect.Descriptor instead.
 func (*SetPasskeyAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *SetPasskeyAddressRequest) GetRequestId() string {
@@ -16271,7 +16885,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16283,7 +16897,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16296,7 +16910,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -16358,7 +16972,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16370,7 +16984,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16383,7 +16997,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -16414,7 +17028,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16426,7 +17040,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16439,7 +17053,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -16485,7 +17099,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16497,7 +17111,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16510,7 +17124,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 type ListLockdownsReply struct {
@@ -16523,7 +17137,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16535,7 +17149,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16548,7 +17162,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -16577,7 +17191,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16589,7 +17203,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16602,7 +17216,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -16665,7 +17279,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16677,7 +17291,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16690,7 +17304,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -16843,7 +17457,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16855,7 +17469,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16868,7 +17482,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -16904,7 +17518,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16916,7 +17530,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16929,7 +17543,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -17021,7 +17635,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17033,7 +17647,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17046,7 +17660,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -17074,7 +17688,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17086,7 +17700,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17099,7 +17713,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -17131,7 +17745,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17143,7 +17757,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17156,7 +17770,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 type GetSelfReply struct {
@@ -17178,7 +17792,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17190,7 +17804,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17203,7 +17817,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -17289,7 +17903,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17301,7 +17915,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17314,7 +17928,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -17356,7 +17970,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17368,7 +17982,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17381,7 +17995,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -17417,7 +18031,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17429,7 +18043,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17442,7 +18056,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -17483,7 +18097,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17495,7 +18109,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17508,7 +18122,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -17537,7 +18151,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17549,7 +18163,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17562,7 +18176,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -17601,7 +18215,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17613,7 +18227,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17626,7 +18240,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 type EnrolFactorReply struct {
@@ -17639,7 +18253,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17651,7 +18265,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17664,7 +18278,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -17691,7 +18305,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17703,7 +18317,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17716,7 +18330,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -17743,7 +18357,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17755,7 +18369,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17768,7 +18382,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -17796,7 +18410,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17808,7 +18422,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17821,7 +18435,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -17859,7 +18473,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17871,7 +18485,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17884,7 +18498,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -17942,7 +18556,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17954,7 +18568,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17967,7 +18581,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -18010,7 +18624,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18022,7 +18636,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18035,7 +18649,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -18076,7 +18690,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18088,7 +18702,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18101,7 +18715,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -18179,7 +18793,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18191,7 +18805,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18204,7 +18818,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -18256,7 +18870,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18268,7 +18882,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18281,7 +18895,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -18386,7 +19000,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18398,7 +19012,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18411,7 +19025,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -18448,7 +19062,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18460,7 +19074,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18473,7 +19087,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -18522,7 +19136,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18534,7 +19148,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18547,7 +19161,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -18594,7 +19208,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18606,7 +19220,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18619,7 +19233,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -18722,7 +19336,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18734,7 +19348,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18747,7 +19361,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -18796,7 +19410,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18808,7 +19422,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18821,7 +19435,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -18883,7 +19497,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18895,7 +19509,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18908,7 +19522,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *Use) GetNode() string {
@@ -19112,7 +19726,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19124,7 +19738,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19137,7 +19751,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 type TreeHeadsReply struct {
@@ -19150,7 +19764,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19162,7 +19776,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19175,7 +19789,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -19206,7 +19820,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19218,7 +19832,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19231,7 +19845,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -19285,7 +19899,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19297,7 +19911,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19310,7 +19924,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -19337,7 +19951,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19349,7 +19963,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19362,7 +19976,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -19433,7 +20047,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19445,7 +20059,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19458,7 +20072,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -19504,7 +20118,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19516,7 +20130,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19529,7 +20143,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -19578,7 +20192,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19590,7 +20204,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19603,7 +20217,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -19638,7 +20252,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19650,7 +20264,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19663,7 +20277,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -19698,7 +20312,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19710,7 +20324,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19723,7 +20337,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -19768,7 +20382,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19780,7 +20394,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19793,7 +20407,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -19877,7 +20491,7 @@ type WalletApprovers struct {
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19889,7 +20503,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19902,7 +20516,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -19945,7 +20559,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19957,7 +20571,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19970,7 +20584,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -20061,7 +20675,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20073,7 +20687,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20086,7 +20700,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -20122,7 +20736,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20134,7 +20748,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20147,7 +20761,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -20192,7 +20806,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20204,7 +20818,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20217,7 +20831,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -20309,7 +20923,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20321,7 +20935,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20334,7 +20948,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *CallRule) GetContract() string {
@@ -20370,7 +20984,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20382,7 +20996,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20395,7 +21009,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -20443,7 +21057,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20455,7 +21069,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20468,7 +21082,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *Wallet) GetName() string {
@@ -20599,7 +21213,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20611,7 +21225,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20624,7 +21238,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -20699,7 +21313,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20711,7 +21325,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20724,7 +21338,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -20829,7 +21443,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20841,7 +21455,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20854,7 +21468,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -20887,7 +21501,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20899,7 +21513,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20912,7 +21526,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -20933,7 +21547,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20945,7 +21559,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20958,7 +21572,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -20993,7 +21607,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21005,7 +21619,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21018,7 +21632,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -21052,7 +21666,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21064,7 +21678,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21077,7 +21691,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -21109,7 +21723,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21121,7 +21735,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21134,7 +21748,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -21198,7 +21812,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21210,7 +21824,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21223,7 +21837,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -21265,7 +21879,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21277,7 +21891,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21290,7 +21904,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -21334,7 +21948,7 @@ type ChangeAddressListRequest struct {
 
 func (x *ChangeAddressListRequest) Reset() {
 	*x = ChangeAddressListRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21346,7 +21960,7 @@ func (x *ChangeAddressListRequest) String() string {
 func (*ChangeAddressListRequest) ProtoMessage() {}
 
 func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21359,7 +21973,7 @@ func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *ChangeAddressListRequest) GetRequestId() string {
@@ -21444,7 +22058,7 @@ type GetAddressListsRequest struct {
 
 func (x *GetAddressListsRequest) Reset() {
 	*x = GetAddressListsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21456,7 +22070,7 @@ func (x *GetAddressListsRequest) String() string {
 func (*GetAddressListsRequest) ProtoMessage() {}
 
 func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21469,7 +22083,7 @@ func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *GetAddressListsRequest) GetName() string {
@@ -21512,7 +22126,7 @@ type AddressListsReply struct {
 
 func (x *AddressListsReply) Reset() {
 	*x = AddressListsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21524,7 +22138,7 @@ func (x *AddressListsReply) String() string {
 func (*AddressListsReply) ProtoMessage() {}
 
 func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21537,7 +22151,7 @@ func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
 func (*AddressListsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *AddressListsReply) GetLists() []*AddressList {
@@ -21583,7 +22197,7 @@ type AddressList struct {
 
 func (x *AddressList) Reset() {
 	*x = AddressList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21595,7 +22209,7 @@ func (x *AddressList) String() string {
 func (*AddressList) ProtoMessage() {}
 
 func (x *AddressList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21608,7 +22222,7 @@ func (x *AddressList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
 func (*AddressList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *AddressList) GetName() string {
@@ -21672,7 +22286,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21684,7 +22298,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21697,7 +22311,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -21744,7 +22358,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21756,7 +22370,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21769,7 +22383,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -21833,7 +22447,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21845,7 +22459,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21858,7 +22472,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -21894,7 +22508,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21906,7 +22520,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21919,7 +22533,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -21952,7 +22566,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21964,7 +22578,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21977,7 +22591,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -21996,7 +22610,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22008,7 +22622,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22021,7 +22635,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -22053,7 +22667,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22065,7 +22679,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22078,7 +22692,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -22179,7 +22793,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22191,7 +22805,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22204,7 +22818,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -22258,7 +22872,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22270,7 +22884,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22283,7 +22897,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -22359,7 +22973,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22371,7 +22985,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22384,7 +22998,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -22462,7 +23076,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22474,7 +23088,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22487,7 +23101,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -22531,7 +23145,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22543,7 +23157,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22556,7 +23170,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -22622,7 +23236,7 @@ type SignedTransaction struct {
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22634,7 +23248,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22647,7 +23261,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -22803,7 +23417,7 @@ type WalletCoin struct {
 
 func (x *WalletCoin) Reset() {
 	*x = WalletCoin{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22815,7 +23429,7 @@ func (x *WalletCoin) String() string {
 func (*WalletCoin) ProtoMessage() {}
 
 func (x *WalletCoin) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22828,7 +23442,7 @@ func (x *WalletCoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
 func (*WalletCoin) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *WalletCoin) GetOutpoint() string {
@@ -22873,7 +23487,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22885,7 +23499,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22898,7 +23512,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -22962,7 +23576,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22974,7 +23588,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22987,7 +23601,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -23079,7 +23693,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23091,7 +23705,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23104,7 +23718,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *Issuer) GetName() string {
@@ -23204,7 +23818,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23216,7 +23830,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23229,7 +23843,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -23333,7 +23947,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23345,7 +23959,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23358,7 +23972,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *Template) GetName() string {
@@ -23450,7 +24064,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23462,7 +24076,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23475,7 +24089,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *Issued) GetSerial() string {
@@ -23559,7 +24173,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23571,7 +24185,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23584,7 +24198,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -23618,7 +24232,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23630,7 +24244,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23643,7 +24257,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -23670,7 +24284,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23682,7 +24296,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23695,7 +24309,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -23723,7 +24337,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23735,7 +24349,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23748,7 +24362,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -23787,7 +24401,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23799,7 +24413,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23812,7 +24426,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -23866,7 +24480,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23878,7 +24492,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23891,7 +24505,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -23913,7 +24527,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23925,7 +24539,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23938,7 +24552,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -23980,7 +24594,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23992,7 +24606,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24005,7 +24619,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -24040,7 +24654,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24052,7 +24666,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24065,7 +24679,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -24099,7 +24713,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24111,7 +24725,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24124,7 +24738,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -24151,7 +24765,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24163,7 +24777,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24176,7 +24790,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -24213,7 +24827,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24225,7 +24839,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24238,7 +24852,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -24342,7 +24956,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24354,7 +24968,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24367,7 +24981,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -24440,7 +25054,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24452,7 +25066,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24465,7 +25079,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -24523,7 +25137,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24535,7 +25149,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24548,7 +25162,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -24601,7 +25215,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24613,7 +25227,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24626,7 +25240,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -24691,7 +25305,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24703,7 +25317,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24716,7 +25330,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -24764,7 +25378,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24776,7 +25390,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24789,7 +25403,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -24820,7 +25434,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24832,7 +25446,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24845,7 +25459,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -24901,7 +25515,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24913,7 +25527,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24926,7 +25540,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -24971,7 +25585,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24983,7 +25597,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24996,7 +25610,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -25068,7 +25682,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25080,7 +25694,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25093,7 +25707,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -25128,7 +25742,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25140,7 +25754,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25153,7 +25767,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -25192,7 +25806,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25204,7 +25818,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25217,7 +25831,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *Custodian) GetName() string {
@@ -25273,7 +25887,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25285,7 +25899,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25298,7 +25912,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *RosterNode) GetId() string {
@@ -25332,7 +25946,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25344,7 +25958,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25357,7 +25971,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -25393,7 +26007,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25405,7 +26019,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25418,7 +26032,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -25513,7 +26127,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25525,7 +26139,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25538,7 +26152,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -25603,7 +26217,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25615,7 +26229,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25628,7 +26242,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -25678,7 +26292,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25690,7 +26304,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25703,7 +26317,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -25744,7 +26358,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25756,7 +26370,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25769,7 +26383,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -25806,7 +26420,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25818,7 +26432,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25831,7 +26445,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -25907,7 +26521,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25919,7 +26533,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25932,7 +26546,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -25959,7 +26573,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25971,7 +26585,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25984,7 +26598,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -26013,7 +26627,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26025,7 +26639,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26038,7 +26652,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -26081,7 +26695,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26093,7 +26707,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26106,7 +26720,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -26143,7 +26757,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26155,7 +26769,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26168,7 +26782,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -26224,7 +26838,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26236,7 +26850,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26249,7 +26863,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -26320,7 +26934,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26332,7 +26946,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26345,7 +26959,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -26388,7 +27002,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26400,7 +27014,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26413,7 +27027,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -26456,7 +27070,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26468,7 +27082,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26481,7 +27095,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -26522,7 +27136,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26534,7 +27148,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26547,7 +27161,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -26576,7 +27190,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26588,7 +27202,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26601,7 +27215,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -26643,7 +27257,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26655,7 +27269,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26668,7 +27282,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -26706,7 +27320,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26718,7 +27332,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26731,7 +27345,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -26787,7 +27401,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26799,7 +27413,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26812,7 +27426,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -26848,7 +27462,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26860,7 +27474,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26873,7 +27487,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -26916,7 +27530,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26928,7 +27542,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26941,7 +27555,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -26985,7 +27599,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26997,7 +27611,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27010,7 +27624,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -27060,7 +27674,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27072,7 +27686,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27085,7 +27699,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -27129,7 +27743,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27141,7 +27755,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27154,7 +27768,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -27202,7 +27816,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27214,7 +27828,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27227,7 +27841,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -27253,7 +27867,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27265,7 +27879,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27278,7 +27892,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -27298,7 +27912,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27310,7 +27924,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27323,7 +27937,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -27350,7 +27964,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27362,7 +27976,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27375,7 +27989,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -27419,7 +28033,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27431,7 +28045,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27444,7 +28058,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *Ceremony) GetId() string {
@@ -27593,7 +28207,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27605,7 +28219,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27618,7 +28232,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -27669,7 +28283,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27681,7 +28295,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27694,7 +28308,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -27746,7 +28360,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27758,7 +28372,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27771,7 +28385,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -27826,7 +28440,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27838,7 +28452,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27851,7 +28465,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -27881,7 +28495,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27893,7 +28507,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27906,7 +28520,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -27956,7 +28570,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27968,7 +28582,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27981,7 +28595,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -28014,7 +28628,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28026,7 +28640,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28039,7 +28653,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -28059,7 +28673,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28071,7 +28685,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28084,7 +28698,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -28110,7 +28724,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28122,7 +28736,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28135,7 +28749,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -28157,7 +28771,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28169,7 +28783,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28182,7 +28796,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -28221,7 +28835,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28233,7 +28847,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28246,7 +28860,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 type GetRostersReply struct {
@@ -28264,7 +28878,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28276,7 +28890,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28289,7 +28903,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -28346,7 +28960,7 @@ type HybridKey struct {
 
 func (x *HybridKey) Reset() {
 	*x = HybridKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28358,7 +28972,7 @@ func (x *HybridKey) String() string {
 func (*HybridKey) ProtoMessage() {}
 
 func (x *HybridKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28371,7 +28985,7 @@ func (x *HybridKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
 func (*HybridKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
 }
 
 func (x *HybridKey) GetNode() string {
@@ -28404,7 +29018,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28416,7 +29030,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28429,7 +29043,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -28450,7 +29064,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28462,7 +29076,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28475,7 +29089,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -28511,7 +29125,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28523,7 +29137,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28536,7 +29150,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
 }
 
 func (x *SealMode) GetNode() string {
@@ -28575,7 +29189,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28587,7 +29201,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28600,7 +29214,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
 }
 
 func (x *NodeView) GetNode() string {
@@ -28655,7 +29269,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28667,7 +29281,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28680,7 +29294,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -28713,7 +29327,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28725,7 +29339,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28738,7 +29352,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -29165,7 +29779,70 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05needs\x18\x02 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12(\n" +
 	"\x03key\x18\x03 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12%\n" +
-	"\x0eneeds_override\x18\x14 \x01(\tR\rneedsOverride\"\xc0\x01\n" +
+	"\x0eneeds_override\x18\x14 \x01(\tR\rneedsOverride\"\xb6\x03\n" +
+	"\x15ListDependantsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\tR\x06prefix\x12\x16\n" +
+	"\x06states\x18\x04 \x03(\tR\x06states\x12\x18\n" +
+	"\aclasses\x18\x05 \x03(\tR\aclasses\x12\x1e\n" +
+	"\n" +
+	"algorithms\x18\x06 \x03(\tR\n" +
+	"algorithms\x12\x16\n" +
+	"\x06labels\x18\a \x03(\tR\x06labels\x12\x10\n" +
+	"\x03old\x18\b \x01(\bR\x03old\x12>\n" +
+	"\rending_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\fendingWithin\x124\n" +
+	"\bidle_for\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\aidleFor\x12)\n" +
+	"\x10approval_request\x18\v \x01(\tR\x0fapprovalRequest\x12\x1b\n" +
+	"\tpage_size\x18\f \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\r \x01(\tR\tpageToken\"\x8f\x01\n" +
+	"\x13ListDependantsReply\x12:\n" +
+	"\x05items\x18\x01 \x03(\v2$.conclave.vault.v1.VersionDependantsR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x90\x06\n" +
+	"\x11VersionDependants\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12:\n" +
+	"\acallers\x18\x04 \x03(\v2 .conclave.vault.v1.VersionCallerR\acallers\x12%\n" +
+	"\x0ecallers_hidden\x18\x05 \x01(\bR\rcallersHidden\x12\x1d\n" +
+	"\n" +
+	"other_uses\x18\x06 \x01(\x04R\totherUses\x12<\n" +
+	"\flast_used_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastUsedAt\x12A\n" +
+	"\x0erecorded_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rrecordedSince\x120\n" +
+	"\x04gaps\x18\t \x03(\v2\x1c.conclave.vault.v1.RecordGapR\x04gaps\x12\x17\n" +
+	"\aheld_by\x18\n" +
+	" \x01(\tR\x06heldBy\x12\"\n" +
+	"\fcertificates\x18\v \x01(\x04R\fcertificates\x12P\n" +
+	"\x16certificates_expire_at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x14certificatesExpireAt\x122\n" +
+	"\x06copies\x18\r \x03(\v2\x1a.conclave.vault.v1.KeyCopyR\x06copies\x121\n" +
+	"\x04ends\x18\x0e \x03(\v2\x1d.conclave.vault.v1.VersionEndR\x04ends\x12\x1c\n" +
+	"\tobstacles\x18\x0f \x03(\tR\tobstacles\x12%\n" +
+	"\x0eneeds_override\x18\x10 \x01(\bR\rneedsOverride\x12I\n" +
+	"\x0fearlier_callers\x18\x1e \x03(\v2 .conclave.vault.v1.VersionCallerR\x0eearlierCallers\"\xf1\x01\n" +
+	"\rVersionCaller\x12\x1c\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
+	"\x06action\x18\x02 \x01(\tR\x06action\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\x120\n" +
+	"\x05first\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
+	"\x04last\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
+	"\aversion\x18\a \x01(\rR\aversion\"\xbf\x01\n" +
+	"\tRecordGap\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12.\n" +
+	"\x04from\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
+	"\x02to\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x14\n" +
+	"\x05brief\x18\x06 \x01(\bR\x05brief\"b\n" +
+	"\n" +
+	"VersionEnd\x12\x14\n" +
+	"\x05event\x18\x01 \x01(\tR\x05event\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\bR\x04done\"\xc0\x01\n" +
 	"\x11ResolveKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12K\n" +
@@ -31492,7 +32169,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x17NODE_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_ACTION_DRAIN\x10\x01\x12\x17\n" +
 	"\x13NODE_ACTION_UNDRAIN\x10\x02\x12\x16\n" +
-	"\x12NODE_ACTION_REMOVE\x10\x032\xd5\x13\n" +
+	"\x12NODE_ACTION_REMOVE\x10\x032\xdb\x14\n" +
 	"\x04Keys\x12f\n" +
 	"\tCreateKey\x12#.conclave.vault.v1.CreateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/api/v1/keys\x12g\n" +
 	"\x06GetKey\x12 .conclave.vault.v1.GetKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/keys/{name=**}\x12w\n" +
@@ -31503,7 +32180,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"KeyHistory\x12$.conclave.vault.v1.KeyHistoryRequest\x1a\x1c.conclave.vault.v1.EventList\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/keys/{name=**}:history\x12w\n" +
 	"\tRotateKey\x12#.conclave.vault.v1.RotateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/keys/{name=**}:rotate\x12\x89\x03\n" +
 	"\tChangeKey\x12#.conclave.vault.v1.ChangeKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\xb9\x02\x82\xd3\xe4\x93\x02\xb2\x02:\x01*Z\":\x01*\"\x1d/api/v1/keys/{name=**}:resumeZ&:\x01*\"!/api/v1/keys/{name=**}:deactivateZ&:\x01*\"!/api/v1/keys/{name=**}:compromiseZ\":\x01*\"\x1d/api/v1/keys/{name=**}:revokeZ#:\x01*\"\x1e/api/v1/keys/{name=**}:destroyZ*:\x01*\"%/api/v1/keys/{name=**}:cancel-destroyZ$:\x01*\"\x1f/api/v1/keys/{name=**}:activate\"\x1e/api/v1/keys/{name=**}:suspend\x12\x86\x01\n" +
-	"\x0eCheckKeyChange\x12#.conclave.vault.v1.ChangeKeyRequest\x1a&.conclave.vault.v1.CheckKeyChangeReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/keys/{name=**}:check\x12\x80\x01\n" +
+	"\x0eCheckKeyChange\x12#.conclave.vault.v1.ChangeKeyRequest\x1a&.conclave.vault.v1.CheckKeyChangeReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/keys/{name=**}:check\x12\x83\x01\n" +
+	"\x0eListDependants\x12(.conclave.vault.v1.ListDependantsRequest\x1a&.conclave.vault.v1.ListDependantsReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/keys:dependants\x12\x80\x01\n" +
 	"\fGetPublicKey\x12&.conclave.vault.v1.GetPublicKeyRequest\x1a!.conclave.vault.v1.PublicKeyReply\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/keys/{name=**}:public\x12v\n" +
 	"\tSetBudget\x12#.conclave.vault.v1.SetBudgetRequest\x1a\x1b.conclave.vault.v1.KeyReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/keys/{name=**}:limit\x12t\n" +
 	"\vReleaseKeys\x12%.conclave.vault.v1.ReleaseKeysRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/keys:release\x12p\n" +
@@ -31706,7 +32384,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 366)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 372)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -31752,371 +32430,377 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*Link)(nil),                        // 41: conclave.vault.v1.Link
 	(*ChangeKeyRequest)(nil),            // 42: conclave.vault.v1.ChangeKeyRequest
 	(*CheckKeyChangeReply)(nil),         // 43: conclave.vault.v1.CheckKeyChangeReply
-	(*ResolveKeyRequest)(nil),           // 44: conclave.vault.v1.ResolveKeyRequest
-	(*ResolveKeyReply)(nil),             // 45: conclave.vault.v1.ResolveKeyReply
-	(*KeyReply)(nil),                    // 46: conclave.vault.v1.KeyReply
-	(*StillAdmitted)(nil),               // 47: conclave.vault.v1.StillAdmitted
-	(*Key)(nil),                         // 48: conclave.vault.v1.Key
-	(*SkippedControl)(nil),              // 49: conclave.vault.v1.SkippedControl
-	(*KeyVersion)(nil),                  // 50: conclave.vault.v1.KeyVersion
-	(*UseLimit)(nil),                    // 51: conclave.vault.v1.UseLimit
-	(*KeyBudget)(nil),                   // 52: conclave.vault.v1.KeyBudget
-	(*Reserve)(nil),                     // 53: conclave.vault.v1.Reserve
-	(*SetBudgetRequest)(nil),            // 54: conclave.vault.v1.SetBudgetRequest
-	(*ReleaseKeysRequest)(nil),          // 55: conclave.vault.v1.ReleaseKeysRequest
-	(*OrderReply)(nil),                  // 56: conclave.vault.v1.OrderReply
-	(*Destruction)(nil),                 // 57: conclave.vault.v1.Destruction
-	(*Receipt)(nil),                     // 58: conclave.vault.v1.Receipt
-	(*Class)(nil),                       // 59: conclave.vault.v1.Class
-	(*Budget)(nil),                      // 60: conclave.vault.v1.Budget
-	(*Approval)(nil),                    // 61: conclave.vault.v1.Approval
-	(*CreateClassRequest)(nil),          // 62: conclave.vault.v1.CreateClassRequest
-	(*GetClassRequest)(nil),             // 63: conclave.vault.v1.GetClassRequest
-	(*ClassReply)(nil),                  // 64: conclave.vault.v1.ClassReply
-	(*ListClassesRequest)(nil),          // 65: conclave.vault.v1.ListClassesRequest
-	(*ListClassesReply)(nil),            // 66: conclave.vault.v1.ListClassesReply
-	(*UpdateClassRequest)(nil),          // 67: conclave.vault.v1.UpdateClassRequest
-	(*DeleteClassRequest)(nil),          // 68: conclave.vault.v1.DeleteClassRequest
-	(*CheckClassRequest)(nil),           // 69: conclave.vault.v1.CheckClassRequest
-	(*CheckClassReply)(nil),             // 70: conclave.vault.v1.CheckClassReply
-	(*ClassEffect)(nil),                 // 71: conclave.vault.v1.ClassEffect
-	(*Barrier)(nil),                     // 72: conclave.vault.v1.Barrier
-	(*Grace)(nil),                       // 73: conclave.vault.v1.Grace
-	(*GetPublicKeyRequest)(nil),         // 74: conclave.vault.v1.GetPublicKeyRequest
-	(*PublicKeyReply)(nil),              // 75: conclave.vault.v1.PublicKeyReply
-	(*BatchRequest)(nil),                // 76: conclave.vault.v1.BatchRequest
-	(*BatchReply)(nil),                  // 77: conclave.vault.v1.BatchReply
-	(*Item)(nil),                        // 78: conclave.vault.v1.Item
-	(*ItemReply)(nil),                   // 79: conclave.vault.v1.ItemReply
-	(*ItemError)(nil),                   // 80: conclave.vault.v1.ItemError
-	(*SignRequest)(nil),                 // 81: conclave.vault.v1.SignRequest
-	(*SignReply)(nil),                   // 82: conclave.vault.v1.SignReply
-	(*VerifyRequest)(nil),               // 83: conclave.vault.v1.VerifyRequest
-	(*VerifyReply)(nil),                 // 84: conclave.vault.v1.VerifyReply
-	(*MacRequest)(nil),                  // 85: conclave.vault.v1.MacRequest
-	(*MacReply)(nil),                    // 86: conclave.vault.v1.MacReply
-	(*VerifyMacRequest)(nil),            // 87: conclave.vault.v1.VerifyMacRequest
-	(*Bare)(nil),                        // 88: conclave.vault.v1.Bare
-	(*EncryptRequest)(nil),              // 89: conclave.vault.v1.EncryptRequest
-	(*EncryptReply)(nil),                // 90: conclave.vault.v1.EncryptReply
-	(*DecryptRequest)(nil),              // 91: conclave.vault.v1.DecryptRequest
-	(*DecryptReply)(nil),                // 92: conclave.vault.v1.DecryptReply
-	(*RewrapRequest)(nil),               // 93: conclave.vault.v1.RewrapRequest
-	(*RewrapReply)(nil),                 // 94: conclave.vault.v1.RewrapReply
-	(*GenerateDataKeyRequest)(nil),      // 95: conclave.vault.v1.GenerateDataKeyRequest
-	(*GenerateDataKeyReply)(nil),        // 96: conclave.vault.v1.GenerateDataKeyReply
-	(*GetTangAdvertisementRequest)(nil), // 97: conclave.vault.v1.GetTangAdvertisementRequest
-	(*RecoverTangRequest)(nil),          // 98: conclave.vault.v1.RecoverTangRequest
-	(*TangReply)(nil),                   // 99: conclave.vault.v1.TangReply
-	(*AgreeRequest)(nil),                // 100: conclave.vault.v1.AgreeRequest
-	(*AgreeReply)(nil),                  // 101: conclave.vault.v1.AgreeReply
-	(*EncapsulateRequest)(nil),          // 102: conclave.vault.v1.EncapsulateRequest
-	(*EncapsulateReply)(nil),            // 103: conclave.vault.v1.EncapsulateReply
-	(*DecapsulateRequest)(nil),          // 104: conclave.vault.v1.DecapsulateRequest
-	(*DecapsulateReply)(nil),            // 105: conclave.vault.v1.DecapsulateReply
-	(*StatusRequest)(nil),               // 106: conclave.vault.v1.StatusRequest
-	(*StatusReply)(nil),                 // 107: conclave.vault.v1.StatusReply
-	(*Alert)(nil),                       // 108: conclave.vault.v1.Alert
-	(*AlertEvent)(nil),                  // 109: conclave.vault.v1.AlertEvent
-	(*AcknowledgeAlertRequest)(nil),     // 110: conclave.vault.v1.AcknowledgeAlertRequest
-	(*NodeStatus)(nil),                  // 111: conclave.vault.v1.NodeStatus
-	(*NodeLink)(nil),                    // 112: conclave.vault.v1.NodeLink
-	(*BackupStatus)(nil),                // 113: conclave.vault.v1.BackupStatus
-	(*RaiseFeatureLevelRequest)(nil),    // 114: conclave.vault.v1.RaiseFeatureLevelRequest
-	(*RaiseFeatureLevelReply)(nil),      // 115: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 116: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 117: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 118: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 119: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 120: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 121: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 122: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 123: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 124: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 125: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 126: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 127: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 128: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 129: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 130: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 131: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 132: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 133: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 134: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 135: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 136: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 137: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 138: conclave.vault.v1.ListTokensReply
-	(*Token)(nil),                       // 139: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 140: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 141: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 142: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 143: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 144: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 145: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 146: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 147: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 148: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 149: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 150: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 151: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 152: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 153: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 154: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 155: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 156: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 157: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 158: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 159: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 160: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 161: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 162: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 163: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 164: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 165: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 166: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 167: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 168: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 169: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 170: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 171: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 172: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 173: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 174: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 175: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 176: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 177: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 178: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 179: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 180: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 181: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 182: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 183: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 184: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 185: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 186: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 187: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 188: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 189: conclave.vault.v1.Consent
-	(*PasskeyAssertion)(nil),            // 190: conclave.vault.v1.PasskeyAssertion
-	(*Passkey)(nil),                     // 191: conclave.vault.v1.Passkey
-	(*ListPasskeysRequest)(nil),         // 192: conclave.vault.v1.ListPasskeysRequest
-	(*ListPasskeysReply)(nil),           // 193: conclave.vault.v1.ListPasskeysReply
-	(*AddPasskeyRequest)(nil),           // 194: conclave.vault.v1.AddPasskeyRequest
-	(*RevokePasskeysRequest)(nil),       // 195: conclave.vault.v1.RevokePasskeysRequest
-	(*SetPasskeyAddressRequest)(nil),    // 196: conclave.vault.v1.SetPasskeyAddressRequest
-	(*DecideRequestRequest)(nil),        // 197: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 198: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 199: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 200: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 201: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 202: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 203: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 204: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 205: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 206: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 207: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 208: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 209: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 210: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 211: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 212: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 213: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 214: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 215: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 216: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 217: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 218: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 219: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 220: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 221: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 222: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 223: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 224: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 225: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 226: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 227: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 228: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 229: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 230: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 231: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 232: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 233: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 234: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 235: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 236: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 237: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 238: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 239: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 240: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 241: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 242: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 243: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 244: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 245: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 246: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 247: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 248: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 249: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 250: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 251: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 252: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 253: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 254: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 255: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 256: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 257: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 258: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 259: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 260: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 261: conclave.vault.v1.ReleaseWalletRequest
-	(*ChangeAddressListRequest)(nil),    // 262: conclave.vault.v1.ChangeAddressListRequest
-	(*GetAddressListsRequest)(nil),      // 263: conclave.vault.v1.GetAddressListsRequest
-	(*AddressListsReply)(nil),           // 264: conclave.vault.v1.AddressListsReply
-	(*AddressList)(nil),                 // 265: conclave.vault.v1.AddressList
-	(*SetWalletRescueRequest)(nil),      // 266: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 267: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 268: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 269: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 270: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 271: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 272: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 273: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 274: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 275: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 276: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 277: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 278: conclave.vault.v1.SignedTransaction
-	(*WalletCoin)(nil),                  // 279: conclave.vault.v1.WalletCoin
-	(*WalletPayment)(nil),               // 280: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 281: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 282: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 283: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 284: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 285: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 286: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 287: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 288: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 289: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 290: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 291: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 292: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 293: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 294: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 295: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 296: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 297: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 298: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 299: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 300: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 301: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 302: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 303: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 304: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 305: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 306: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 307: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 308: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 309: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 310: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 311: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 312: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 313: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 314: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 315: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 316: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 317: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 318: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 319: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 320: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 321: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 322: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 323: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 324: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 325: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 326: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 327: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 328: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 329: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 330: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 331: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 332: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 333: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 334: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 335: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 336: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 337: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 338: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 339: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 340: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 341: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 342: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 343: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 344: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 345: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 346: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 347: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 348: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 349: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 350: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 351: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 352: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 353: conclave.vault.v1.GetRostersReply
-	(*HybridKey)(nil),                   // 354: conclave.vault.v1.HybridKey
-	(*GetViewsRequest)(nil),             // 355: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 356: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 357: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 358: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 359: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 360: conclave.vault.v1.Master
-	nil,                                 // 361: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 362: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 363: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 364: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 365: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 366: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 367: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 368: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 369: google.protobuf.Duration
+	(*ListDependantsRequest)(nil),       // 44: conclave.vault.v1.ListDependantsRequest
+	(*ListDependantsReply)(nil),         // 45: conclave.vault.v1.ListDependantsReply
+	(*VersionDependants)(nil),           // 46: conclave.vault.v1.VersionDependants
+	(*VersionCaller)(nil),               // 47: conclave.vault.v1.VersionCaller
+	(*RecordGap)(nil),                   // 48: conclave.vault.v1.RecordGap
+	(*VersionEnd)(nil),                  // 49: conclave.vault.v1.VersionEnd
+	(*ResolveKeyRequest)(nil),           // 50: conclave.vault.v1.ResolveKeyRequest
+	(*ResolveKeyReply)(nil),             // 51: conclave.vault.v1.ResolveKeyReply
+	(*KeyReply)(nil),                    // 52: conclave.vault.v1.KeyReply
+	(*StillAdmitted)(nil),               // 53: conclave.vault.v1.StillAdmitted
+	(*Key)(nil),                         // 54: conclave.vault.v1.Key
+	(*SkippedControl)(nil),              // 55: conclave.vault.v1.SkippedControl
+	(*KeyVersion)(nil),                  // 56: conclave.vault.v1.KeyVersion
+	(*UseLimit)(nil),                    // 57: conclave.vault.v1.UseLimit
+	(*KeyBudget)(nil),                   // 58: conclave.vault.v1.KeyBudget
+	(*Reserve)(nil),                     // 59: conclave.vault.v1.Reserve
+	(*SetBudgetRequest)(nil),            // 60: conclave.vault.v1.SetBudgetRequest
+	(*ReleaseKeysRequest)(nil),          // 61: conclave.vault.v1.ReleaseKeysRequest
+	(*OrderReply)(nil),                  // 62: conclave.vault.v1.OrderReply
+	(*Destruction)(nil),                 // 63: conclave.vault.v1.Destruction
+	(*Receipt)(nil),                     // 64: conclave.vault.v1.Receipt
+	(*Class)(nil),                       // 65: conclave.vault.v1.Class
+	(*Budget)(nil),                      // 66: conclave.vault.v1.Budget
+	(*Approval)(nil),                    // 67: conclave.vault.v1.Approval
+	(*CreateClassRequest)(nil),          // 68: conclave.vault.v1.CreateClassRequest
+	(*GetClassRequest)(nil),             // 69: conclave.vault.v1.GetClassRequest
+	(*ClassReply)(nil),                  // 70: conclave.vault.v1.ClassReply
+	(*ListClassesRequest)(nil),          // 71: conclave.vault.v1.ListClassesRequest
+	(*ListClassesReply)(nil),            // 72: conclave.vault.v1.ListClassesReply
+	(*UpdateClassRequest)(nil),          // 73: conclave.vault.v1.UpdateClassRequest
+	(*DeleteClassRequest)(nil),          // 74: conclave.vault.v1.DeleteClassRequest
+	(*CheckClassRequest)(nil),           // 75: conclave.vault.v1.CheckClassRequest
+	(*CheckClassReply)(nil),             // 76: conclave.vault.v1.CheckClassReply
+	(*ClassEffect)(nil),                 // 77: conclave.vault.v1.ClassEffect
+	(*Barrier)(nil),                     // 78: conclave.vault.v1.Barrier
+	(*Grace)(nil),                       // 79: conclave.vault.v1.Grace
+	(*GetPublicKeyRequest)(nil),         // 80: conclave.vault.v1.GetPublicKeyRequest
+	(*PublicKeyReply)(nil),              // 81: conclave.vault.v1.PublicKeyReply
+	(*BatchRequest)(nil),                // 82: conclave.vault.v1.BatchRequest
+	(*BatchReply)(nil),                  // 83: conclave.vault.v1.BatchReply
+	(*Item)(nil),                        // 84: conclave.vault.v1.Item
+	(*ItemReply)(nil),                   // 85: conclave.vault.v1.ItemReply
+	(*ItemError)(nil),                   // 86: conclave.vault.v1.ItemError
+	(*SignRequest)(nil),                 // 87: conclave.vault.v1.SignRequest
+	(*SignReply)(nil),                   // 88: conclave.vault.v1.SignReply
+	(*VerifyRequest)(nil),               // 89: conclave.vault.v1.VerifyRequest
+	(*VerifyReply)(nil),                 // 90: conclave.vault.v1.VerifyReply
+	(*MacRequest)(nil),                  // 91: conclave.vault.v1.MacRequest
+	(*MacReply)(nil),                    // 92: conclave.vault.v1.MacReply
+	(*VerifyMacRequest)(nil),            // 93: conclave.vault.v1.VerifyMacRequest
+	(*Bare)(nil),                        // 94: conclave.vault.v1.Bare
+	(*EncryptRequest)(nil),              // 95: conclave.vault.v1.EncryptRequest
+	(*EncryptReply)(nil),                // 96: conclave.vault.v1.EncryptReply
+	(*DecryptRequest)(nil),              // 97: conclave.vault.v1.DecryptRequest
+	(*DecryptReply)(nil),                // 98: conclave.vault.v1.DecryptReply
+	(*RewrapRequest)(nil),               // 99: conclave.vault.v1.RewrapRequest
+	(*RewrapReply)(nil),                 // 100: conclave.vault.v1.RewrapReply
+	(*GenerateDataKeyRequest)(nil),      // 101: conclave.vault.v1.GenerateDataKeyRequest
+	(*GenerateDataKeyReply)(nil),        // 102: conclave.vault.v1.GenerateDataKeyReply
+	(*GetTangAdvertisementRequest)(nil), // 103: conclave.vault.v1.GetTangAdvertisementRequest
+	(*RecoverTangRequest)(nil),          // 104: conclave.vault.v1.RecoverTangRequest
+	(*TangReply)(nil),                   // 105: conclave.vault.v1.TangReply
+	(*AgreeRequest)(nil),                // 106: conclave.vault.v1.AgreeRequest
+	(*AgreeReply)(nil),                  // 107: conclave.vault.v1.AgreeReply
+	(*EncapsulateRequest)(nil),          // 108: conclave.vault.v1.EncapsulateRequest
+	(*EncapsulateReply)(nil),            // 109: conclave.vault.v1.EncapsulateReply
+	(*DecapsulateRequest)(nil),          // 110: conclave.vault.v1.DecapsulateRequest
+	(*DecapsulateReply)(nil),            // 111: conclave.vault.v1.DecapsulateReply
+	(*StatusRequest)(nil),               // 112: conclave.vault.v1.StatusRequest
+	(*StatusReply)(nil),                 // 113: conclave.vault.v1.StatusReply
+	(*Alert)(nil),                       // 114: conclave.vault.v1.Alert
+	(*AlertEvent)(nil),                  // 115: conclave.vault.v1.AlertEvent
+	(*AcknowledgeAlertRequest)(nil),     // 116: conclave.vault.v1.AcknowledgeAlertRequest
+	(*NodeStatus)(nil),                  // 117: conclave.vault.v1.NodeStatus
+	(*NodeLink)(nil),                    // 118: conclave.vault.v1.NodeLink
+	(*BackupStatus)(nil),                // 119: conclave.vault.v1.BackupStatus
+	(*RaiseFeatureLevelRequest)(nil),    // 120: conclave.vault.v1.RaiseFeatureLevelRequest
+	(*RaiseFeatureLevelReply)(nil),      // 121: conclave.vault.v1.RaiseFeatureLevelReply
+	(*ConfirmClockRequest)(nil),         // 122: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 123: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 124: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 125: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 126: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 127: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 128: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 129: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 130: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 131: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 132: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 133: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 134: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 135: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 136: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 137: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 138: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 139: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 140: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 141: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 142: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 143: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 144: conclave.vault.v1.ListTokensReply
+	(*Token)(nil),                       // 145: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 146: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 147: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 148: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 149: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 150: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 151: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 152: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 153: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 154: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 155: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 156: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 157: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 158: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 159: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 160: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 161: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 162: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 163: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 164: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 165: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 166: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 167: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 168: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 169: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 170: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 171: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 172: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 173: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 174: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 175: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 176: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 177: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 178: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 179: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 180: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 181: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 182: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 183: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 184: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 185: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 186: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 187: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 188: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 189: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 190: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 191: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 192: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 193: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 194: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 195: conclave.vault.v1.Consent
+	(*PasskeyAssertion)(nil),            // 196: conclave.vault.v1.PasskeyAssertion
+	(*Passkey)(nil),                     // 197: conclave.vault.v1.Passkey
+	(*ListPasskeysRequest)(nil),         // 198: conclave.vault.v1.ListPasskeysRequest
+	(*ListPasskeysReply)(nil),           // 199: conclave.vault.v1.ListPasskeysReply
+	(*AddPasskeyRequest)(nil),           // 200: conclave.vault.v1.AddPasskeyRequest
+	(*RevokePasskeysRequest)(nil),       // 201: conclave.vault.v1.RevokePasskeysRequest
+	(*SetPasskeyAddressRequest)(nil),    // 202: conclave.vault.v1.SetPasskeyAddressRequest
+	(*DecideRequestRequest)(nil),        // 203: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 204: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 205: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 206: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 207: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 208: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 209: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 210: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 211: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 212: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 213: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 214: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 215: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 216: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 217: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 218: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 219: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 220: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 221: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 222: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 223: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 224: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 225: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 226: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 227: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 228: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 229: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 230: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 231: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 232: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 233: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 234: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 235: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 236: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 237: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 238: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 239: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 240: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 241: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 242: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 243: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 244: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 245: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 246: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 247: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 248: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 249: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 250: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 251: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 252: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 253: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 254: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 255: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 256: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 257: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 258: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 259: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 260: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 261: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 262: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 263: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 264: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 265: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 266: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 267: conclave.vault.v1.ReleaseWalletRequest
+	(*ChangeAddressListRequest)(nil),    // 268: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 269: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 270: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 271: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 272: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 273: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 274: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 275: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 276: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 277: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 278: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 279: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 280: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 281: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 282: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 283: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 284: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 285: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 286: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 287: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 288: conclave.vault.v1.Issuer
+	(*IssuerCertificate)(nil),           // 289: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 290: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 291: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 292: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 293: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 294: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 295: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 296: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 297: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 298: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 299: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 300: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 301: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 302: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 303: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 304: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 305: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 306: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 307: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 308: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 309: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 310: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 311: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 312: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 313: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 314: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 315: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 316: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 317: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 318: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 319: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 320: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 321: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 322: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 323: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 324: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 325: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 326: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 327: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 328: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 329: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 330: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 331: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 332: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 333: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 334: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 335: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 336: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 337: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 338: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 339: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 340: conclave.vault.v1.StartAppointmentRequest
+	(*SignAppointmentRequest)(nil),      // 341: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 342: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 343: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 344: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 345: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 346: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 347: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 348: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 349: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 350: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 351: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 352: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 353: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 354: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 355: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 356: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 357: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 358: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 359: conclave.vault.v1.GetRostersReply
+	(*HybridKey)(nil),                   // 360: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 361: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 362: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 363: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 364: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 365: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 366: conclave.vault.v1.Master
+	nil,                                 // 367: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 368: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 369: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 370: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 371: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 372: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 373: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 374: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 375: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	368, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	374, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	369, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	368, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	375, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	374, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	368, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	369, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
-	48,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	368, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	375, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	54,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
+	374, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	368, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	368, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	368, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	368, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	374, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	374, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	374, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	374, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	368, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	48,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
+	374, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	54,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	368, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	368, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	374, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	374, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	368, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	374, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	368, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	368, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	369, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	369, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	374, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	374, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	375, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	375, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -32125,680 +32809,698 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	368, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	369, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	374, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	375, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	368, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	369, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
-	61,  // 51: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
-	48,  // 52: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	361, // 53: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	48,  // 54: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
-	47,  // 55: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
-	2,   // 56: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	368, // 57: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
-	50,  // 58: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
-	72,  // 59: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
-	41,  // 60: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
-	52,  // 61: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	368, // 62: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	369, // 63: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	368, // 64: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	17,  // 65: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	9,   // 66: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
-	49,  // 67: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
-	368, // 68: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	368, // 69: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	368, // 70: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	368, // 71: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	368, // 72: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	368, // 73: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	368, // 74: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	368, // 75: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	368, // 76: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
-	57,  // 77: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	368, // 78: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	368, // 79: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	368, // 80: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	368, // 81: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	369, // 82: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
-	51,  // 83: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
-	53,  // 84: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	368, // 85: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	368, // 86: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
-	51,  // 87: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	368, // 88: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	368, // 89: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
-	58,  // 90: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	368, // 91: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	369, // 92: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	369, // 93: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	369, // 94: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
-	60,  // 95: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	369, // 96: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
-	61,  // 97: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	369, // 98: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	368, // 99: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	369, // 100: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	369, // 101: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	369, // 102: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
-	369, // 103: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	59,  // 104: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	59,  // 105: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	59,  // 106: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	59,  // 107: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	59,  // 108: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	71,  // 109: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	71,  // 110: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	73,  // 111: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	368, // 112: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	78,  // 113: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	79,  // 114: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	81,  // 115: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	83,  // 116: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	85,  // 117: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	87,  // 118: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	89,  // 119: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	91,  // 120: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	95,  // 121: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	93,  // 122: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	100, // 123: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	102, // 124: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	104, // 125: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	80,  // 126: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	82,  // 127: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	84,  // 128: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	86,  // 129: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	84,  // 130: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	90,  // 131: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	92,  // 132: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	96,  // 133: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	94,  // 134: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	101, // 135: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	103, // 136: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	105, // 137: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	362, // 138: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	363, // 139: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	88,  // 140: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	364, // 141: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	88,  // 142: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	365, // 143: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	88,  // 144: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	366, // 145: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	88,  // 146: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	111, // 147: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	368, // 148: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	368, // 149: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	317, // 150: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	321, // 151: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	73,  // 152: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	108, // 153: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	369, // 154: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	369, // 155: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	369, // 156: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	368, // 157: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
-	368, // 158: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	109, // 159: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	368, // 160: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	113, // 161: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	369, // 162: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	368, // 163: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	112, // 164: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	369, // 165: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	368, // 166: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	369, // 167: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	368, // 168: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	368, // 169: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	120, // 170: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	368, // 171: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	122, // 172: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	121, // 173: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	369, // 174: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	368, // 175: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	369, // 176: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 177: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	368, // 178: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	140, // 179: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	369, // 180: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	369, // 181: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	139, // 182: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	139, // 183: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	368, // 184: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	368, // 185: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	368, // 186: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	369, // 187: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	368, // 188: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	368, // 189: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	368, // 190: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	369, // 191: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	142, // 192: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	203, // 193: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	368, // 194: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	141, // 195: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	141, // 196: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 197: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 198: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	369, // 199: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	368, // 200: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	368, // 201: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	368, // 202: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	153, // 203: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	153, // 204: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	368, // 205: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	153, // 206: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	157, // 207: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	369, // 208: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	164, // 209: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	368, // 210: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	367, // 211: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	169, // 212: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	368, // 213: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	154, // 214: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	67,  // 215: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	40,  // 216: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	178, // 217: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	61,  // 218: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	231, // 219: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 220: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
-	368, // 221: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	174, // 222: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	178, // 223: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	231, // 224: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	169, // 225: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	368, // 226: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
-	177, // 227: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	368, // 228: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	61,  // 229: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	182, // 230: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	187, // 231: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	187, // 232: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	368, // 233: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	188, // 234: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	189, // 235: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	368, // 236: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	368, // 237: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	190, // 238: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	368, // 239: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	191, // 240: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	190, // 241: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	202, // 242: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	368, // 243: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 244: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	369, // 245: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	368, // 246: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	139, // 247: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	210, // 248: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	368, // 249: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	368, // 250: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	139, // 251: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	368, // 252: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	225, // 253: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	222, // 254: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 255: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 256: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	225, // 257: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	222, // 258: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 259: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	228, // 260: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	368, // 261: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	368, // 262: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	232, // 263: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	231, // 264: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	368, // 265: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	368, // 266: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	235, // 267: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	222, // 268: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	222, // 269: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	237, // 270: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 271: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	237, // 272: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	242, // 273: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	369, // 274: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	244, // 275: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	245, // 276: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	246, // 277: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	247, // 278: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	248, // 279: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	249, // 280: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	250, // 281: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	243, // 282: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	252, // 283: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	267, // 284: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	243, // 285: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 286: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	251, // 287: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	251, // 288: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	243, // 289: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	265, // 290: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	267, // 291: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	369, // 292: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	268, // 293: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	269, // 294: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	368, // 295: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	273, // 296: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	273, // 297: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	368, // 298: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	252, // 299: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	368, // 300: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	278, // 301: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	281, // 302: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	222, // 303: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	368, // 304: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	280, // 305: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	279, // 306: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	279, // 307: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	280, // 308: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	368, // 309: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	283, // 310: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	284, // 311: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	368, // 312: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	368, // 313: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 314: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	369, // 315: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	369, // 316: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	368, // 317: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	368, // 318: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	368, // 319: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	282, // 320: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	282, // 321: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	297, // 322: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	284, // 323: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 324: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 325: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	369, // 326: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	369, // 327: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	369, // 328: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	369, // 329: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	368, // 330: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	285, // 331: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	369, // 332: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	285, // 333: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	309, // 334: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	310, // 335: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	311, // 336: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	369, // 337: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	309, // 338: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 339: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	317, // 340: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	368, // 341: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	368, // 342: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	309, // 343: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	369, // 344: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	327, // 345: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	330, // 346: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	341, // 347: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	312, // 348: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	369, // 349: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	140, // 350: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	311, // 351: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	341, // 352: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	341, // 353: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	368, // 354: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	368, // 355: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	368, // 356: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	312, // 357: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	342, // 358: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	343, // 359: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	344, // 360: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	346, // 361: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	336, // 362: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	368, // 363: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	345, // 364: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	368, // 365: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	347, // 366: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	347, // 367: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	312, // 368: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	360, // 369: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	310, // 370: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	354, // 371: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	358, // 372: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	357, // 373: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	359, // 374: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	310, // 375: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	317, // 376: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	321, // 377: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	368, // 378: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	368, // 379: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 380: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 381: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	44,  // 382: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 383: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 384: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 385: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 386: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 387: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	74,  // 388: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	54,  // 389: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	55,  // 390: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 391: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 392: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 393: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 394: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 395: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 396: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 397: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 398: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	62,  // 399: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	63,  // 400: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	65,  // 401: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	67,  // 402: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	68,  // 403: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	69,  // 404: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	81,  // 405: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	83,  // 406: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	85,  // 407: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	87,  // 408: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	89,  // 409: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	91,  // 410: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	95,  // 411: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	93,  // 412: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	100, // 413: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	97,  // 414: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	98,  // 415: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	102, // 416: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	104, // 417: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	76,  // 418: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	76,  // 419: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 420: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 421: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 422: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 423: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 424: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 425: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 426: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 427: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 428: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 429: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 430: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 431: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 432: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	106, // 433: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	110, // 434: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	118, // 435: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	123, // 436: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	125, // 437: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	130, // 438: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	131, // 439: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	133, // 440: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	134, // 441: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	135, // 442: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	137, // 443: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	143, // 444: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	144, // 445: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	145, // 446: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	146, // 447: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	127, // 448: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	128, // 449: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	152, // 450: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	148, // 451: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	114, // 452: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	150, // 453: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	116, // 454: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	154, // 455: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	155, // 456: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	155, // 457: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	159, // 458: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	160, // 459: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	161, // 460: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	162, // 461: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	165, // 462: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	167, // 463: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	170, // 464: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	172, // 465: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	175, // 466: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	179, // 467: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	180, // 468: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	183, // 469: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	185, // 470: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	197, // 471: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	198, // 472: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	192, // 473: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	194, // 474: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	195, // 475: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	196, // 476: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	199, // 477: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	199, // 478: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	200, // 479: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	204, // 480: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	212, // 481: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	206, // 482: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	213, // 483: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	208, // 484: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	215, // 485: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	211, // 486: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	217, // 487: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	219, // 488: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	286, // 489: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	288, // 490: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	292, // 491: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	290, // 492: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	293, // 493: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	294, // 494: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	295, // 495: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	297, // 496: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	298, // 497: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	299, // 498: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	300, // 499: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	303, // 500: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	304, // 501: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	306, // 502: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	307, // 503: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	253, // 504: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	255, // 505: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	256, // 506: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	258, // 507: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	260, // 508: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	262, // 509: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	263, // 510: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	261, // 511: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	266, // 512: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	270, // 513: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	272, // 514: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	272, // 515: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	276, // 516: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	223, // 517: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	226, // 518: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	233, // 519: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	236, // 520: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	238, // 521: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	240, // 522: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	220, // 523: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	229, // 524: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	348, // 525: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	350, // 526: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	322, // 527: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	323, // 528: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	324, // 529: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	325, // 530: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	326, // 531: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	328, // 532: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	331, // 533: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	332, // 534: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	333, // 535: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	334, // 536: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	335, // 537: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	313, // 538: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	314, // 539: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	315, // 540: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	320, // 541: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	337, // 542: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	338, // 543: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	318, // 544: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	352, // 545: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	355, // 546: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	46,  // 547: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 548: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	45,  // 549: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 550: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	224, // 551: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	46,  // 552: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 553: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 554: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	75,  // 555: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	46,  // 556: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	56,  // 557: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	46,  // 558: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	46,  // 559: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 560: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	46,  // 561: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 562: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 563: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 564: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	56,  // 565: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	64,  // 566: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	64,  // 567: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	66,  // 568: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	64,  // 569: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	56,  // 570: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	70,  // 571: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	82,  // 572: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	84,  // 573: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	86,  // 574: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	84,  // 575: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	90,  // 576: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	92,  // 577: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	96,  // 578: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	94,  // 579: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	101, // 580: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	99,  // 581: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	99,  // 582: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	103, // 583: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	105, // 584: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	77,  // 585: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	77,  // 586: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 587: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 588: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 589: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 590: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 591: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 592: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 593: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 594: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 595: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 596: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 597: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 598: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 599: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	107, // 600: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	56,  // 601: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	119, // 602: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	124, // 603: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	126, // 604: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	56,  // 605: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	132, // 606: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	136, // 607: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 608: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	136, // 609: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	138, // 610: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	56,  // 611: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 612: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	56,  // 613: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	147, // 614: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	129, // 615: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	129, // 616: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	56,  // 617: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	149, // 618: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	115, // 619: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	151, // 620: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	117, // 621: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	156, // 622: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	156, // 623: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	158, // 624: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	56,  // 625: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 626: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	56,  // 627: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	163, // 628: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	166, // 629: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	168, // 630: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	171, // 631: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	173, // 632: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	176, // 633: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	56,  // 634: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	181, // 635: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	184, // 636: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	186, // 637: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 638: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	186, // 639: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	193, // 640: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	56,  // 641: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	56,  // 642: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	56,  // 643: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	56,  // 644: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	56,  // 645: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	201, // 646: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	205, // 647: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	214, // 648: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	207, // 649: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	214, // 650: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	209, // 651: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	216, // 652: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	56,  // 653: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	218, // 654: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	56,  // 655: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	287, // 656: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	289, // 657: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	287, // 658: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	291, // 659: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	287, // 660: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	287, // 661: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	296, // 662: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	302, // 663: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	302, // 664: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	302, // 665: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	301, // 666: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	302, // 667: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	305, // 668: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	302, // 669: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	308, // 670: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	254, // 671: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 672: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	257, // 673: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	259, // 674: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	254, // 675: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	264, // 676: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	264, // 677: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	254, // 678: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	254, // 679: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	271, // 680: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	274, // 681: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	275, // 682: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	277, // 683: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	224, // 684: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	227, // 685: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	234, // 686: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	237, // 687: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	239, // 688: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	241, // 689: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	221, // 690: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	230, // 691: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	349, // 692: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	351, // 693: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	340, // 694: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 695: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 696: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 697: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 698: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	329, // 699: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	340, // 700: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 701: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 702: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 703: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 704: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 705: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	340, // 706: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	316, // 707: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	353, // 708: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	340, // 709: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	339, // 710: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	319, // 711: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	353, // 712: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	356, // 713: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	547, // [547:714] is the sub-list for method output_type
-	380, // [380:547] is the sub-list for method input_type
-	380, // [380:380] is the sub-list for extension type_name
-	380, // [380:380] is the sub-list for extension extendee
-	0,   // [0:380] is the sub-list for field type_name
+	374, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	375, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	67,  // 51: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
+	54,  // 52: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
+	375, // 53: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
+	375, // 54: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
+	46,  // 55: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
+	47,  // 56: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
+	374, // 57: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
+	374, // 58: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
+	48,  // 59: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
+	374, // 60: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
+	9,   // 61: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
+	49,  // 62: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
+	47,  // 63: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
+	374, // 64: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
+	374, // 65: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
+	374, // 66: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	374, // 67: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	374, // 68: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
+	367, // 69: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	54,  // 70: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
+	53,  // 71: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
+	2,   // 72: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
+	374, // 73: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	56,  // 74: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
+	78,  // 75: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
+	41,  // 76: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
+	58,  // 77: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
+	374, // 78: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	375, // 79: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	374, // 80: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	17,  // 81: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
+	9,   // 82: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
+	55,  // 83: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
+	374, // 84: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	374, // 85: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	374, // 86: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	374, // 87: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	374, // 88: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	374, // 89: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	374, // 90: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	374, // 91: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	374, // 92: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	63,  // 93: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
+	374, // 94: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	374, // 95: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	374, // 96: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	374, // 97: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	375, // 98: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	57,  // 99: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
+	59,  // 100: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
+	374, // 101: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	374, // 102: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	57,  // 103: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
+	374, // 104: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	374, // 105: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	64,  // 106: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
+	374, // 107: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	375, // 108: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	375, // 109: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	375, // 110: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	66,  // 111: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
+	375, // 112: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	67,  // 113: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
+	375, // 114: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	374, // 115: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	375, // 116: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	375, // 117: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	375, // 118: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	375, // 119: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	65,  // 120: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	65,  // 121: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	65,  // 122: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	65,  // 123: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	65,  // 124: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	77,  // 125: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	77,  // 126: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	79,  // 127: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	374, // 128: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	84,  // 129: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	85,  // 130: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	87,  // 131: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	89,  // 132: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	91,  // 133: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	93,  // 134: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	95,  // 135: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	97,  // 136: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	101, // 137: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	99,  // 138: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	106, // 139: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	108, // 140: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	110, // 141: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	86,  // 142: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	88,  // 143: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	90,  // 144: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	92,  // 145: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	90,  // 146: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	96,  // 147: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	98,  // 148: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	102, // 149: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	100, // 150: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	107, // 151: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	109, // 152: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	111, // 153: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	368, // 154: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	369, // 155: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	94,  // 156: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	370, // 157: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	94,  // 158: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	371, // 159: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	94,  // 160: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	372, // 161: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	94,  // 162: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	117, // 163: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	374, // 164: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	374, // 165: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	323, // 166: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	327, // 167: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	79,  // 168: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	114, // 169: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	375, // 170: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	375, // 171: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	375, // 172: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	374, // 173: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	374, // 174: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	115, // 175: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	374, // 176: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	119, // 177: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	375, // 178: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	374, // 179: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	118, // 180: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	375, // 181: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	374, // 182: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	375, // 183: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	374, // 184: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	374, // 185: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	126, // 186: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	374, // 187: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	128, // 188: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	127, // 189: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	375, // 190: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	374, // 191: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	375, // 192: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	146, // 193: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	374, // 194: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	146, // 195: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	375, // 196: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	375, // 197: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	145, // 198: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	145, // 199: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	374, // 200: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	374, // 201: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	374, // 202: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	375, // 203: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	374, // 204: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	374, // 205: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	374, // 206: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	375, // 207: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	148, // 208: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	209, // 209: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	374, // 210: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	147, // 211: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	147, // 212: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 213: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 214: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	375, // 215: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	374, // 216: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	374, // 217: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	374, // 218: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	159, // 219: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	159, // 220: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	374, // 221: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	159, // 222: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	163, // 223: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	375, // 224: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	170, // 225: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	374, // 226: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	373, // 227: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	175, // 228: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	374, // 229: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	160, // 230: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	73,  // 231: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	40,  // 232: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	184, // 233: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	67,  // 234: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	237, // 235: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	374, // 236: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	374, // 237: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	180, // 238: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	184, // 239: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	237, // 240: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	175, // 241: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	374, // 242: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	183, // 243: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	374, // 244: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	67,  // 245: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	188, // 246: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	193, // 247: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	193, // 248: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	374, // 249: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	194, // 250: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	195, // 251: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	374, // 252: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	374, // 253: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	196, // 254: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	374, // 255: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	197, // 256: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	196, // 257: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	208, // 258: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	374, // 259: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 260: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	375, // 261: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	374, // 262: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	145, // 263: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	216, // 264: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	374, // 265: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	374, // 266: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	145, // 267: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	374, // 268: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	231, // 269: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	228, // 270: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	374, // 271: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	374, // 272: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	231, // 273: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	228, // 274: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	374, // 275: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	234, // 276: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	374, // 277: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	374, // 278: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	238, // 279: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	237, // 280: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	374, // 281: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	374, // 282: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	241, // 283: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	228, // 284: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	228, // 285: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	243, // 286: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	248, // 287: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	243, // 288: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	248, // 289: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	375, // 290: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	250, // 291: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	251, // 292: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	252, // 293: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	253, // 294: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	254, // 295: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	255, // 296: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	256, // 297: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	249, // 298: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	258, // 299: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	273, // 300: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	249, // 301: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 302: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	257, // 303: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	257, // 304: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	249, // 305: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	271, // 306: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	273, // 307: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	375, // 308: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	274, // 309: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	275, // 310: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	374, // 311: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	279, // 312: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	279, // 313: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	374, // 314: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	258, // 315: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	374, // 316: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	284, // 317: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	287, // 318: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	228, // 319: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	374, // 320: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	286, // 321: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	285, // 322: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	285, // 323: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	286, // 324: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	374, // 325: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	289, // 326: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	290, // 327: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	374, // 328: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	374, // 329: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 330: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	375, // 331: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	375, // 332: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	374, // 333: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	374, // 334: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	374, // 335: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	288, // 336: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	288, // 337: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	303, // 338: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	290, // 339: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 340: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 341: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	375, // 342: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	375, // 343: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	375, // 344: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	375, // 345: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	374, // 346: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	291, // 347: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	375, // 348: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	291, // 349: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	315, // 350: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	316, // 351: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	317, // 352: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	375, // 353: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	315, // 354: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	375, // 355: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	323, // 356: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	374, // 357: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	374, // 358: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	315, // 359: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	375, // 360: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	333, // 361: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	336, // 362: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	347, // 363: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	318, // 364: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	375, // 365: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	146, // 366: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	317, // 367: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	347, // 368: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	347, // 369: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	374, // 370: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	374, // 371: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	374, // 372: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	318, // 373: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	348, // 374: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	349, // 375: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	350, // 376: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	352, // 377: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	342, // 378: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	374, // 379: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	351, // 380: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	374, // 381: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	353, // 382: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	353, // 383: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	318, // 384: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	366, // 385: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	316, // 386: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	360, // 387: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	364, // 388: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	363, // 389: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	365, // 390: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	316, // 391: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	323, // 392: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	327, // 393: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	374, // 394: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	374, // 395: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 396: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 397: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	50,  // 398: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 399: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 400: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 401: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 402: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 403: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	44,  // 404: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
+	80,  // 405: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	60,  // 406: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	61,  // 407: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 408: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 409: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 410: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 411: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 412: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 413: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 414: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 415: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	68,  // 416: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	69,  // 417: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	71,  // 418: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	73,  // 419: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	74,  // 420: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	75,  // 421: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	87,  // 422: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	89,  // 423: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	91,  // 424: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	93,  // 425: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	95,  // 426: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	97,  // 427: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	101, // 428: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	99,  // 429: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	106, // 430: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	103, // 431: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	104, // 432: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	108, // 433: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	110, // 434: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	82,  // 435: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	82,  // 436: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 437: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 438: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 439: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 440: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 441: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 442: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 443: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 444: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 445: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 446: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 447: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 448: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 449: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	112, // 450: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	116, // 451: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	124, // 452: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	129, // 453: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	131, // 454: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	136, // 455: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	137, // 456: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	139, // 457: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	140, // 458: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	141, // 459: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	143, // 460: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	149, // 461: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	150, // 462: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	151, // 463: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	152, // 464: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	133, // 465: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	134, // 466: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	158, // 467: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	154, // 468: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	120, // 469: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	156, // 470: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	122, // 471: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	160, // 472: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	161, // 473: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	161, // 474: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	165, // 475: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	166, // 476: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	167, // 477: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	168, // 478: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	171, // 479: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	173, // 480: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	176, // 481: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	178, // 482: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	181, // 483: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	185, // 484: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	186, // 485: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	189, // 486: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	191, // 487: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	203, // 488: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	204, // 489: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	198, // 490: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	200, // 491: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	201, // 492: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	202, // 493: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	205, // 494: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	205, // 495: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	206, // 496: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	210, // 497: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	218, // 498: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	212, // 499: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	219, // 500: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	214, // 501: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	221, // 502: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	217, // 503: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	223, // 504: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	225, // 505: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	292, // 506: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	294, // 507: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	298, // 508: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	296, // 509: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	299, // 510: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	300, // 511: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	301, // 512: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	303, // 513: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	304, // 514: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	305, // 515: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	306, // 516: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	309, // 517: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	310, // 518: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	312, // 519: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	313, // 520: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	259, // 521: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	261, // 522: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	262, // 523: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	264, // 524: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	266, // 525: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	268, // 526: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	269, // 527: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	267, // 528: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	272, // 529: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	276, // 530: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	278, // 531: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	278, // 532: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	282, // 533: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	229, // 534: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	232, // 535: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	239, // 536: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	242, // 537: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	244, // 538: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	246, // 539: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	226, // 540: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	235, // 541: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	354, // 542: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	356, // 543: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	328, // 544: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	329, // 545: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	330, // 546: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	331, // 547: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	332, // 548: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	334, // 549: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	337, // 550: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	338, // 551: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	339, // 552: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	340, // 553: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	341, // 554: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	319, // 555: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	320, // 556: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	321, // 557: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	326, // 558: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	343, // 559: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	344, // 560: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	324, // 561: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	358, // 562: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	361, // 563: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	52,  // 564: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	52,  // 565: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	51,  // 566: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 567: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	230, // 568: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	52,  // 569: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	52,  // 570: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	43,  // 571: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	45,  // 572: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
+	81,  // 573: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	52,  // 574: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	62,  // 575: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	52,  // 576: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	52,  // 577: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 578: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	52,  // 579: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 580: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 581: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 582: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	62,  // 583: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	70,  // 584: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	70,  // 585: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	72,  // 586: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	70,  // 587: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	62,  // 588: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	76,  // 589: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	88,  // 590: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	90,  // 591: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	92,  // 592: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	90,  // 593: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	96,  // 594: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	98,  // 595: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	102, // 596: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	100, // 597: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	107, // 598: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	105, // 599: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	105, // 600: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	109, // 601: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	111, // 602: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	83,  // 603: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	83,  // 604: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 605: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 606: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 607: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 608: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 609: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 610: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 611: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 612: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 613: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 614: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 615: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 616: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 617: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	113, // 618: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	62,  // 619: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	125, // 620: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	130, // 621: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	132, // 622: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	62,  // 623: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	138, // 624: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	142, // 625: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	142, // 626: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	142, // 627: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	144, // 628: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	62,  // 629: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	62,  // 630: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	62,  // 631: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	153, // 632: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	135, // 633: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	135, // 634: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	62,  // 635: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	155, // 636: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	121, // 637: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	157, // 638: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	123, // 639: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	162, // 640: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	162, // 641: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	164, // 642: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	62,  // 643: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	62,  // 644: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	62,  // 645: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	169, // 646: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	172, // 647: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	174, // 648: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	177, // 649: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	179, // 650: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	182, // 651: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	62,  // 652: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	187, // 653: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	190, // 654: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	192, // 655: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	192, // 656: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	192, // 657: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	199, // 658: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	62,  // 659: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	62,  // 660: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	62,  // 661: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	62,  // 662: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	62,  // 663: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	207, // 664: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	211, // 665: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	220, // 666: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	213, // 667: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	220, // 668: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	215, // 669: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	222, // 670: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	62,  // 671: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	224, // 672: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	62,  // 673: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	293, // 674: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	295, // 675: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	293, // 676: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	297, // 677: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	293, // 678: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	293, // 679: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	302, // 680: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	308, // 681: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	308, // 682: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	308, // 683: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	307, // 684: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	308, // 685: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	311, // 686: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	308, // 687: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	314, // 688: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	260, // 689: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	260, // 690: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	263, // 691: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	265, // 692: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	260, // 693: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	270, // 694: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	270, // 695: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	260, // 696: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	260, // 697: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	277, // 698: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	280, // 699: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	281, // 700: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	283, // 701: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	230, // 702: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	233, // 703: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	240, // 704: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	243, // 705: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	245, // 706: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	247, // 707: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	227, // 708: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	236, // 709: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	355, // 710: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	357, // 711: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	346, // 712: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 713: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 714: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 715: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 716: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	335, // 717: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	346, // 718: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 719: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 720: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 721: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 722: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 723: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	346, // 724: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	322, // 725: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	359, // 726: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	346, // 727: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	345, // 728: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	325, // 729: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	359, // 730: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	362, // 731: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	564, // [564:732] is the sub-list for method output_type
+	396, // [396:564] is the sub-list for method input_type
+	396, // [396:396] is the sub-list for extension type_name
+	396, // [396:396] is the sub-list for extension extendee
+	0,   // [0:396] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -32808,7 +33510,7 @@ func file_transport_vaultpb_vault_proto_init() {
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[10].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[37].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[76].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[82].OneofWrappers = []any{
 		(*Item_Sign)(nil),
 		(*Item_Verify)(nil),
 		(*Item_Mac)(nil),
@@ -32821,7 +33523,7 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*Item_Encapsulate)(nil),
 		(*Item_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[77].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[83].OneofWrappers = []any{
 		(*ItemReply_Error)(nil),
 		(*ItemReply_Sign)(nil),
 		(*ItemReply_Verify)(nil),
@@ -32835,24 +33537,24 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ItemReply_Encapsulate)(nil),
 		(*ItemReply_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[79].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[83].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[87].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[128].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[168].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[85].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[89].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[93].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[134].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[174].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[281].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[290].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[287].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[296].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   366,
+			NumMessages:   372,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -43,6 +43,7 @@ const (
 	Keys_RotateKey_FullMethodName       = "/conclave.vault.v1.Keys/RotateKey"
 	Keys_ChangeKey_FullMethodName       = "/conclave.vault.v1.Keys/ChangeKey"
 	Keys_CheckKeyChange_FullMethodName  = "/conclave.vault.v1.Keys/CheckKeyChange"
+	Keys_ListDependants_FullMethodName  = "/conclave.vault.v1.Keys/ListDependants"
 	Keys_GetPublicKey_FullMethodName    = "/conclave.vault.v1.Keys/GetPublicKey"
 	Keys_SetBudget_FullMethodName       = "/conclave.vault.v1.Keys/SetBudget"
 	Keys_ReleaseKeys_FullMethodName     = "/conclave.vault.v1.Keys/ReleaseKeys"
@@ -82,6 +83,8 @@ type KeysClient interface {
 	ChangeKey(ctx context.Context, in *ChangeKeyRequest, opts ...grpc.CallOption) (*KeyReply, error)
 	// CheckKeyChange is a dry run of ChangeKey. It reports the result that the caller would get now, and needs no request id.
 	CheckKeyChange(ctx context.Context, in *ChangeKeyRequest, opts ...grpc.CallOption) (*CheckKeyChangeReply, error)
+	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
+	ListDependants(ctx context.Context, in *ListDependantsRequest, opts ...grpc.CallOption) (*ListDependantsReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(ctx context.Context, in *GetPublicKeyRequest, opts ...grpc.CallOption) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -194,6 +197,16 @@ func (c *keysClient) CheckKeyChange(ctx context.Context, in *ChangeKeyRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckKeyChangeReply)
 	err := c.cc.Invoke(ctx, Keys_CheckKeyChange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) ListDependants(ctx context.Context, in *ListDependantsRequest, opts ...grpc.CallOption) (*ListDependantsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDependantsReply)
+	err := c.cc.Invoke(ctx, Keys_ListDependants_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -336,6 +349,8 @@ type KeysServer interface {
 	ChangeKey(context.Context, *ChangeKeyRequest) (*KeyReply, error)
 	// CheckKeyChange is a dry run of ChangeKey. It reports the result that the caller would get now, and needs no request id.
 	CheckKeyChange(context.Context, *ChangeKeyRequest) (*CheckKeyChangeReply, error)
+	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
+	ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -397,6 +412,9 @@ func (UnimplementedKeysServer) ChangeKey(context.Context, *ChangeKeyRequest) (*K
 }
 func (UnimplementedKeysServer) CheckKeyChange(context.Context, *ChangeKeyRequest) (*CheckKeyChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckKeyChange not implemented")
+}
+func (UnimplementedKeysServer) ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDependants not implemented")
 }
 func (UnimplementedKeysServer) GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPublicKey not implemented")
@@ -592,6 +610,24 @@ func _Keys_CheckKeyChange_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KeysServer).CheckKeyChange(ctx, req.(*ChangeKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_ListDependants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDependantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).ListDependants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_ListDependants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).ListDependants(ctx, req.(*ListDependantsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -832,6 +868,10 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckKeyChange",
 			Handler:    _Keys_CheckKeyChange_Handler,
+		},
+		{
+			MethodName: "ListDependants",
+			Handler:    _Keys_ListDependants_Handler,
 		},
 		{
 			MethodName: "GetPublicKey",

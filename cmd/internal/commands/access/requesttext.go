@@ -57,6 +57,7 @@ func inWords(ctx context.Context, e *cli.Env, c *client.Client, r *vaultpb.Chang
 	ctx, cancel := context.WithTimeout(ctx, walletTime)
 	defer cancel()
 	approval.NewWallets(c).Report(ctx, &b)
+	b.ReportDependants(ctx, c, r.GetId())
 
 	var t requestText
 	t.WriteString(quote.Line(b.Headline) + "\n")

@@ -509,14 +509,6 @@ func WarnOf(e *cli.Env, warnings []string) {
 	}
 }
 
-// WarnOfPlannedEnd follows a change of a key's dates. It asks nothing first, because a plan can be taken back.
-func WarnOfPlannedEnd(ctx context.Context, e *cli.Env, c *client.Client, k *vaultpb.Key) {
-	lines, _ := advice.WillEndRevoking(ctx, c, k) // the change is made, whether or not the caller may read the certificates
-	for _, line := range lines {
-		e.Say("warning: %s", line)
-	}
-}
-
 func templateSet(e *cli.Env) *cobra.Command {
 	t := &vaultpb.Template{}
 	var fixed []string

@@ -1,12 +1,14 @@
 package integrations
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/transit/numbered"
@@ -63,6 +65,7 @@ func warnOfUnreadFolder(ctx context.Context, e *cli.Env, c *client.Client, folde
 
 func kmipRename(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RenameObjectRequest{}
+	var preview impact.Preview
 	c := &cobra.Command{
 		Use: "rename KEY NAME", Short: "Change the name by which clients find an object", Args: cobra.ExactArgs(2),
 		Long: `Replace all the names of an object with one new name. Its identifier and bytes stay the same. KEY is the name of its key, as
@@ -70,17 +73,23 @@ conclave kmip list shows it. A name that another object in the folder has is ref
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key, req.NewName = e.Flags.RequestID, args[0], args[1]
-			warnOfNumber(cmd.Context(), e, c, args[0])
+			name := warnOfNumber(cmd.Context(), e, c, args[0])
+			if preview.Dry {
+				return preview.Show(cmd.Context(), e, c, name, 0)
+			}
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, 0))
 			reply, err := c.RenameObject(cmd.Context(), req)
 			return printObject(e, reply, err)
 		}),
 	}
 	cli.WhyFlag(c, &req.Reason, false)
+	preview.Flag(c)
 	return c
 }
 
 func kmipHide(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ChangeObjectRequest{Hide: true}
+	var preview impact.Preview
 	c := &cobra.Command{
 		Use: "hide KEY", Short: "Hide an object from all clients, and keep its material", Args: cobra.ExactArgs(1),
 		Long: `Hide an object from all clients: Locate no longer returns it, and Get fails. The object keeps its material and its state, and
@@ -88,23 +97,30 @@ conclave kmip restore brings it back. KEY is the name of its key, as conclave km
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key = e.Flags.RequestID, args[0]
-			warnOfNumber(cmd.Context(), e, c, args[0])
+			name := warnOfNumber(cmd.Context(), e, c, args[0])
+			if preview.Dry {
+				return preview.Show(cmd.Context(), e, c, name, 0)
+			}
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, 0))
 			reply, err := c.DestroyObject(cmd.Context(), req)
 			return printObject(e, reply, err)
 		}),
 	}
 	cli.WhyFlag(c, &req.Reason, false)
+	preview.Flag(c)
 	return c
 }
 
 // warnOfNumber says when an object that is about to lose its name may be a key of MariaDB's. The change itself reports any error.
-func warnOfNumber(ctx context.Context, e *cli.Env, c *client.Client, key string) {
+// It returns the name of the key, which may have been given by its id.
+func warnOfNumber(ctx context.Context, e *cli.Env, c *client.Client, key string) string {
 	reply, _ := c.GetObject(ctx, &vaultpb.ObjectRequest{Key: key})
 	for _, a := range reply.GetKey().GetObject().GetAttributes() {
 		if name := string(a.GetValue()); a.GetName() == fsm.AttributeName && numbered.IsNumber(name) {
 			e.Say("warning: if this is MariaDB's key %s, the server cannot start without an object of that name", name)
 		}
 	}
+	return cmp.Or(reply.GetKey().GetName(), key)
 }
 
 // printObject prints the outcome of a change of one object.

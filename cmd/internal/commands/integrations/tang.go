@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -98,6 +99,7 @@ func createTang(ctx context.Context, c *client.Client, name, class string, netwo
 }
 
 func tangUpdate(e *cli.Env) *cobra.Command {
+	var preview impact.Preview
 	var networks []string
 	c := &cobra.Command{
 		Use: "update NAME --from NETWORK", Short: "Replace the networks from which a machine's Tang keys can be used", Args: cobra.ExactArgs(1),
@@ -113,6 +115,10 @@ a network, list both the old and the new network until the machine has moved.`,
 			if len(networks) == 0 {
 				return cli.BadArgument("--from is empty; a Tang key answers at least one network", "conclave key suspend "+name)
 			}
+			if preview.Dry {
+				return preview.Show(cmd.Context(), e, c, name, 0)
+			}
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, 0))
 			req := &vaultpb.UpdateKeyRequest{RequestId: e.Flags.RequestID, Name: name, TangNetworks: policy.NormalNetworks(networks)}
 			if _, err := c.UpdateKey(cmd.Context(), req); err != nil {
 				return err
@@ -122,6 +128,7 @@ a network, list both the old and the new network until the machine has moved.`,
 	}
 	listflag.Var(c.Flags(), &networks, "from", "answer this `network`, such as 10.1.2.0/24; may be repeated")
 	cli.Required(c, "from")
+	preview.Flag(c)
 	return c
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -135,7 +136,28 @@ func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 			a.env.Say("warning: %s", s.doubt)
 		}
 	}
+	if err == nil {
+		a.warnOfDependants(ctx, steps)
+	}
 	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 && s.missing == nil }), err
+}
+
+// warnOfDependants says what depends on the keys that get another class or a tighter limit, or that can no longer be exported.
+func (a *Applier) warnOfDependants(ctx context.Context, steps []*step) {
+	ctx, cancel := context.WithTimeout(ctx, advice.ManyPatience)
+	defer cancel()
+	var all advice.Dependants
+	for _, s := range steps {
+		if s.have == nil {
+			continue
+		}
+		limited := differs(s.have.Limit, s.want.Limit) && !s.want.Limit.looser(s.have.Limit)
+		if limited || differs(s.have.Class, s.want.Class) || differs(s.have.Exportable, s.want.Exportable) {
+			one := impact.OfKey(ctx, a.client, s.Name, 0)
+			all.Items, all.Err = append(all.Items, one.Items...), cmp.Or(all.Err, one.Err)
+		}
+	}
+	impact.Warn(a.env, all)
 }
 
 // sayFailures lists the keys that failed. A single one is named by the command's error.

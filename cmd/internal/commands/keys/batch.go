@@ -153,6 +153,8 @@ const (
 	resultSkipped = "skipped"
 	resultFailed  = "failed"
 	resultOpen    = "open" // not tried, or nobody knows how it ended
+
+	resultWouldSkip = "would skip"
 )
 
 func (o keyResult) finished() bool { return o.Result == resultDone || o.Result == resultSkipped }

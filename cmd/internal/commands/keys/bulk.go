@@ -33,6 +33,9 @@ type job struct {
 	States       []string          `json:"states,omitempty"` // that the selector named
 	Set          map[string]string `json:"set,omitempty"`
 	Remove       []string          `json:"remove,omitempty"`
+	Class        string            `json:"class,omitempty"`
+	IdleFor      time.Duration     `json:"idle_for_ns,omitempty"`
+	Destroy      bool              `json:"destroy,omitempty"`
 	Keys         []chosenKey       `json:"keys"`
 }
 
@@ -40,6 +43,8 @@ type chosenKey struct {
 	Name   string `json:"name"`
 	ID     string `json:"id"`     // another cluster may have the same names
 	Newest uint32 `json:"newest"` // version; a key with a later one is not rotated again
+
+	Versions []uint32 `json:"versions,omitempty"` // to retire
 }
 
 var bulkActions = map[string]string{
@@ -47,10 +52,13 @@ var bulkActions = map[string]string{
 	"suspend": "Suspend the selected keys",
 	"resume":  "Resume the selected keys that were suspended for a given reason",
 	"label":   "Set or remove labels on the selected keys",
+
+	"set-class": "Move the selected keys to a class, unless that ends a version's use at once",
+	"retire":    "Deactivate old versions that have no recent recorded use and no other dependant",
 }
 
 func bulkCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "bulk", Short: "Rotate, suspend, resume or label many keys"}
+	c := &cobra.Command{Use: "bulk", Short: "Rotate, suspend, resume, label, classify or retire many keys"}
 	for action := range bulkActions {
 		c.AddCommand(bulkAction(e, action))
 	}
@@ -115,10 +123,10 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					return
 				}
 				unmatched = slices.DeleteFunc(unmatched, func(class string) bool { return class == k.GetClass() })
-				todo.Keys = append(todo.Keys, chosenKey{k.GetName(), k.GetId(), newest(k)})
+				todo.Keys = append(todo.Keys, chosenKey{Name: k.GetName(), ID: k.GetId(), Newest: newest(k)})
 				o := keyResult{Name: k.GetName(), Result: "would " + action, Detail: todo.skips(k)}
 				if o.Detail != "" {
-					o.Result = "would skip"
+					o.Result = resultWouldSkip
 				}
 				if action == "suspend" {
 					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
@@ -135,7 +143,17 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case len(plan) == 0:
 				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), slices.Concat(unmatched, query.GetLabels(), []string{strings.TrimSuffix(query.GetPrefix(), "/")})...)
 				return kind.New(kind.NotFound, "no key matches, so nothing was done", nil)
-			case dryRun:
+			case action == "retire":
+				err = todo.planRetirement(cmd.Context(), e, c, query, plan)
+			case action == "set-class":
+				err = todo.planMoves(cmd.Context(), &b, c, query, plan)
+			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer
+				q := selecting(&vaultpb.ListDependantsRequest{}, query)
+				impact.Warn(e, ofChanged(advice.AskDependants(cmd.Context(), c, q, advice.ManyPatience), plan))
+			}
+			if err != nil {
+				return err
+			} else if dryRun {
 				return showResults(e, plan)
 			}
 			if err := e.Decide(cmd.Context(), todo.question(todo.Keys)); err != nil {
@@ -157,6 +175,17 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 	f.BoolVar(&dryRun, "dry-run", false, "only list the keys")
 	f.StringVar(&path, "results", "", "new `file` for the results, which bulk continue reads; the default is conclave-"+action+"-TIME.jsonl")
 	switch action {
+	case "set-class":
+		f.StringVar(&todo.Class, "to", "", "the `class` to move the keys to")
+		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
+		cli.Required(c, "to")
+		e.CompleteFlag(c, "to", cli.ClassNames)
+	case "retire":
+		cli.SpanFlag(c, &todo.IdleFor, "idle-for", "how long a version must have no recorded use, for example 90d; allow for yearly jobs")
+		f.BoolVar(&todo.Destroy, "destroy", false, "also schedule their destruction, after the waiting period of their class")
+		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
+		cli.Required(c, "idle-for")
+		cli.Required(c, "reason")
 	case "label":
 		listflag.LinesVar(f, &set, "set", "`name=value`, repeatable: add or replace this label")
 		listflag.LinesVar(f, &todo.Remove, "remove", "`name` of a label to remove; repeatable")
@@ -185,13 +214,37 @@ func (j job) validate() error {
 		return errors.New("--remove takes the name of a label, without a value; --label name=value chooses the keys")
 	case slices.ContainsFunc(j.Remove, func(name string) bool { _, both := j.Set[name]; return both }):
 		return errors.New("--set and --remove name the same label")
-	case (j.Action == "suspend" || j.Action == "resume") && strings.TrimSpace(j.Reason) == "":
+	case j.Action == "set-class" && j.Class == "":
+		return errors.New("--to is empty; name a class")
+	case j.Action == "retire" && j.IdleFor <= 0:
+		return errors.New("--idle-for must be longer than zero")
+	case (j.Action == "suspend" || j.Action == "resume" || j.Action == "retire") && strings.TrimSpace(j.Reason) == "":
 		return errors.New("--reason is empty; the log needs a reason for this change")
 	}
 	return cmp.Or(validLabels(j.Set), fsm.ValidReason(j.Reason))
 }
 
+// ofChanged leaves out the keys that a plan skips.
+func ofChanged(answer advice.Dependants, plan []keyResult) advice.Dependants {
+	changed := map[string]bool{}
+	for _, o := range plan {
+		changed[o.Name] = o.Result != resultWouldSkip
+	}
+	answer.Items = slices.DeleteFunc(answer.Items, func(v *vaultpb.VersionDependants) bool { return !changed[v.GetKey()] })
+	return answer
+}
+
 func (j job) question(keys []chosenKey) string {
+	what := "to " + j.Action
+	switch j.Action {
+	case "set-class":
+		what = "to move to class " + j.Class
+	case "retire":
+		keys = slices.DeleteFunc(slices.Clone(keys), func(k chosenKey) bool { return len(k.Versions) == 0 })
+		if what = "with old versions to deactivate permanently"; j.Destroy {
+			what = "with old versions to destroy"
+		}
+	}
 	var names []string
 	for _, k := range keys[:min(len(keys), 5)] {
 		names = append(names, k.Name)
@@ -199,7 +252,7 @@ func (j job) question(keys []chosenKey) string {
 	if more := len(keys) - len(names); more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Sprintf("Keys to %s (%d): %s.", j.Action, len(keys), strings.Join(names, ", "))
+	return fmt.Sprintf("Keys %s (%d): %s.", what, len(keys), cmp.Or(strings.Join(names, ", "), "none"))
 }
 
 func newest(k *vaultpb.Key) (n uint32) {
@@ -247,6 +300,10 @@ func (j job) skips(k *vaultpb.Key) string {
 		}
 		if latest.GetSuspendedFor() != j.SuspendedFor {
 			return "it was suspended for another reason: " + latest.GetSuspendedFor()
+		}
+	case "set-class":
+		if k.GetClass() == j.Class {
+			return "it is in this class already"
 		}
 	case "label":
 		if req := j.relabel(k); len(req.GetSetLabels())+len(req.GetRemoveLabels()) == 0 {
@@ -299,6 +356,10 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 		return resultDone, fmt.Sprintf("version %d was made since the job began", newest(k)), awaitForce(ctx, c, k)
 	case j.skips(k) != "":
 		return resultSkipped, j.skips(k), awaitForce(ctx, c, k)
+	case j.Action == "retire":
+		return j.retire(ctx, c, chosen, k)
+	case j.Action == "set-class":
+		return j.move(ctx, c, chosen.Name)
 	case j.Action == "label":
 		_, err = c.UpdateKey(ctx, j.relabel(k))
 		return resultDone, "", err

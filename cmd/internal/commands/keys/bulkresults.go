@@ -151,6 +151,9 @@ func (d *journalDecoder) job(j *job) error {
 		"states":        func() error { return d.Decode(&j.States) },
 		"set":           func() error { return d.Decode(&j.Set) },
 		"remove":        func() error { return d.Decode(&j.Remove) },
+		"class":         func() error { return d.Decode(&j.Class) },
+		"idle_for_ns":   func() error { return d.Decode(&j.IdleFor) },
+		"destroy":       func() error { return d.Decode(&j.Destroy) },
 		"keys":          func() error { return d.each('[', func() error { return d.key(j) }) },
 	}
 	return d.each('{', func() error {
@@ -172,6 +175,8 @@ func (d *journalDecoder) key(j *job) error {
 		return fmt.Errorf("it has more than %d keys", maxJournalKeys)
 	case k.Name == "" || len(k.Name) > fsm.MaxKeyName || len(k.ID) > maxJournalWord:
 		return fmt.Errorf("key %d has no valid name or id", len(j.Keys)+1)
+	case len(k.Versions) > fsm.MaxVersions:
+		return fmt.Errorf("key %d has more than %d versions", len(j.Keys)+1, fsm.MaxVersions)
 	}
 	j.Keys = append(j.Keys, k)
 	return nil

@@ -131,6 +131,8 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		would, _ := c.CheckClass(cmd.Context(), &vaultpb.CheckClassRequest{Class: class}) // the change itself says what is wrong
+		impact.WarnOfClass(cmd.Context(), e, c, name, would.GetRaised())
 		if dryRun {
 			return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Class: class}, &vaultpb.ReplayUsesRequest{Change: &vaultpb.ReplayUsesRequest_Class{Class: &vaultpb.UpdateClassRequest{Class: class}}})
 		}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/audit"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
@@ -25,7 +24,7 @@ import (
 func keyCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "key", Short: "Create, inspect, rotate, restrict and destroy keys"}
 	c.AddCommand(keyCreate(e), keyGet(e), keyList(e), keyHistory(e), keyRotate(e), keyPublic(e), keyUpdate(e), keySetClass(e), keySetPrimary(e), keyBudget(e), keyRelease(e))
-	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e))
+	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e), keyDependants(e))
 	c.AddCommand(keyChanges(e)...)
 	return c
 }
@@ -293,13 +292,12 @@ func keySetClass(e *cli.Env) *cobra.Command {
 		Use: "set-class NAME CLASS", Short: "Move a key to another class; a class with weaker controls needs approval", Args: cobra.ExactArgs(2),
 		ValidArgsFunction: e.Completing(cli.KeyThenClass),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, args[0], 0))
 			if dryRun {
 				return checkMove(e, cmd, c, args[0], args[1])
 			}
 			req.Name, req.Class, req.RequestId = args[0], args[1], e.Flags.RequestID
-			reply, err := c.SetKeyClass(cmd.Context(), req)
-			ca.WarnOfPlannedEnd(cmd.Context(), e, c, reply.GetKey())
-			return e.Show(reply, err)
+			return e.Show(c.SetKeyClass(cmd.Context(), req))
 		}),
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the log")
@@ -343,13 +341,20 @@ func keyBudget(e *cli.Env) *cobra.Command {
 	limit := &vaultpb.UseLimit{}
 	var per time.Duration
 	var none bool
+	var preview impact.Preview
 	c := keyArg(e, "limit", "Limit how much a key may be used", func(cmd *cobra.Command, c *client.Client, name string) error {
 		asked, err := budgetAsked(cmd, limit, per, none)
 		if err != nil {
 			return err
 		}
+		if preview.Dry {
+			return preview.Show(cmd.Context(), e, c, name, 0)
+		} else if !none {
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, 0))
+		}
 		return e.Show(c.SetBudget(cmd.Context(), &vaultpb.SetBudgetRequest{Name: name, RequestId: e.Flags.RequestID, Limit: asked, None: none}))
 	})
+	preview.Flag(c)
 	c.Long = "Limit a key's operations, input bytes or both, per period or over the key's lifetime.\n\n" +
 		"Every use of the private or secret key counts (sign, encrypt, decrypt, mac, datakey); verifying does not. A use beyond the limit " +
 		"is refused with exit code 8. Periods of 24h begin at midnight UTC.\n\n" +

@@ -1,9 +1,9 @@
 package keys
 
 import (
+	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -50,6 +50,7 @@ func keyChanges(e *cli.Env) []*cobra.Command {
 func keyChange(e *cli.Env, ch change) *cobra.Command {
 	req := &vaultpb.ChangeKeyRequest{Action: ch.action}
 	var occurred string
+	var preview impact.Preview
 	c := keyArg(e, ch.use, ch.short, func(cmd *cobra.Command, c *client.Client, name string) (err error) {
 		if req.OccurredAt, err = cli.ParseTime("occurred", occurred); err != nil {
 			return err
@@ -68,6 +69,15 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 				e.Say("%s", strings.TrimSpace(line))
 			}
 		}
+		if preview.Dry {
+			if err := preview.Show(cmd.Context(), e, c, name, req.GetVersion()); err != nil {
+				return err
+			}
+			return checkChange(cmd.Context(), c, req)
+		}
+		if ch.restricts && !advice.Urgent(req) {
+			impact.Say(e, impact.OfKey(cmd.Context(), c, name, req.GetVersion()))
+		}
 		if what, err := advice.EndsRevoking(cmd.Context(), c, req); err != nil {
 			return err
 		} else if what != "" {
@@ -75,13 +85,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 				return err
 			}
 		}
-		suspends := ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND // it is urgent and can be undone, so its warning comes afterwards
-		if ch.restricts && !suspends {
-			before, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name}) // the change itself says what is wrong
-			warnOfCopies(e, before.GetKey(), req)
-		}
 		if what := advice.Lasting(req); what != "" {
-			impact.SayUsers(cmd.Context(), e, c, impact.Trial{}, 2*time.Second, &vaultpb.ReplayUsesRequest{Key: name}, "were made with this key")
 			if err := e.Confirm(cmd.Context(), what); err != nil {
 				return err
 			}
@@ -90,9 +94,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if err == nil {
 			err = checkRefusal(req, reply.GetKey())
 		}
-		if suspends {
+		if advice.Urgent(req) && reply != nil {
 			warnOfCopies(e, reply.GetKey(), req)
+			defer warnAfterwards(cmd.Context(), e, c, &vaultpb.ListDependantsRequest{Name: name, Version: req.GetVersion()})
 		}
+		suspends := ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND
 		if suspends && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
 			e.Say("warning: this request was already applied, and the key has been resumed since; to suspend it again, leave --request-id out")
 		} else if err == nil && ch.restricts && !e.Structured() {
@@ -106,6 +112,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	if ch.reason {
 		cli.Required(c, "reason")
+	}
+	if ch.restricts {
+		preview.Flag(c)
 	}
 	if advice.Lasting(req) != "" {
 		e.AsksFirst(c)
@@ -131,6 +140,24 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			"destroy it although its class protects versions in use, and even if callers still ask for it; needs --reason")
 	}
 	return c
+}
+
+// checkChange fails if the change would be refused, or would wait for approval.
+func checkChange(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyRequest) error {
+	switch would, err := c.CheckKeyChange(ctx, req); {
+	case err != nil:
+		return err
+	case would.GetRefused() != "":
+		return kind.New(kind.Conflict, "the change would be refused: "+would.GetRefused(), nil)
+	case len(would.GetNeeds()) > 0:
+		return kind.New(kind.NeedsApproval, "the change would need approval", nil)
+	}
+	return nil
+}
+
+// warnAfterwards follows an urgent change, so that not even the report of its success waits for the answer.
+func warnAfterwards(ctx context.Context, e *cli.Env, c *client.Client, q *vaultpb.ListDependantsRequest) {
+	impact.Warn(e, advice.AskDependants(ctx, c, q, advice.UrgentPatience))
 }
 
 func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {

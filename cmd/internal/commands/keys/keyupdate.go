@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
@@ -26,6 +25,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	var owner string
 	var users userChange
 	var decoy bool
+	var preview impact.Preview
 	c := keyArg(e, "update", "Change a key's labels, description, purpose, links, owner and schedule", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
@@ -48,6 +48,11 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			req.Decoy = &decoy
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
+		if preview.Dry {
+			return preview.Show(cmd.Context(), e, c, name, narrowedVersion(cmd.Context(), c, req))
+		} else if req.GetNeverExportable() || req.GetDeactivateAt() != nil {
+			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, narrowedVersion(cmd.Context(), c, req)))
+		}
 		var reply *vaultpb.KeyReply
 		if len(users.add)+len(users.remove) > 0 {
 			reply, err = users.update(cmd.Context(), e, c, req)
@@ -55,12 +60,10 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			warnOfStrangers(e, cmd.Context(), c, req.GetSetLabels())
 			reply, err = c.UpdateKey(cmd.Context(), req)
 		}
-		if req.GetDeactivateAt() != nil {
-			ca.WarnOfPlannedEnd(cmd.Context(), e, c, reply.GetKey())
-		}
 		return showUpdated(e, reply, err)
 	})
 	plan.add(c)
+	preview.Flag(c)
 	s := c.Flags()
 	listflag.Var(s, &users.add, "add-user", "`name` of a user to add to the key's users; repeatable")
 	listflag.Var(s, &users.remove, "remove-user", "`name` of a user to remove from the key's users; repeatable")
@@ -75,6 +78,17 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	e.CompleteFlag(c, "add-user", cli.UserNames)
 	e.CompleteFlag(c, "remove-user", cli.UsersOfKey)
 	return c
+}
+
+// narrowedVersion is the version whose end an update sets, or 0 if the update concerns the whole key.
+func narrowedVersion(ctx context.Context, c *client.Client, req *vaultpb.UpdateKeyRequest) uint32 {
+	if req.GetNeverExportable() || req.GetDeactivateAt() == nil {
+		return 0
+	} else if req.GetVersion() != 0 {
+		return req.GetVersion()
+	}
+	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the update itself says what is wrong
+	return reply.GetKey().GetPrimaryVersion()
 }
 
 // showUpdated says first who was taken from the key and may use it all the same.

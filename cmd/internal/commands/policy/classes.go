@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
@@ -63,6 +64,7 @@ func (p *planner) updateClass(ctx context.Context, have, want *vaultpb.Class, ne
 	if len(lowered) > 0 && len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) == 0 && p.Reason == "" && !p.DryRun {
 		return invalid(ofClass, name, fmt.Errorf("lowering %s needs --reason", strings.Join(lowered, ", ")))
 	}
+	impact.WarnOfClass(ctx, p.env, p.client, name, fsm.Raised(api.ClassOf(want), api.ClassOf(have)))
 	stages := []*vaultpb.Class{have, want}
 	if raised := withControls(want, have, lowered); len(lowered) > 0 && fsm.ValidClass(api.ClassOf(raised)) == nil {
 		stages = []*vaultpb.Class{have, raised, want}

@@ -1,0 +1,103 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func (j job) oldVersions(name string) *vaultpb.ListDependantsRequest {
+	return &vaultpb.ListDependantsRequest{Name: name, Old: true, IdleFor: durationpb.New(j.IdleFor)}
+}
+
+// retirement lists the changes that a version in this state still needs.
+func (j job) retirement(v *vaultpb.VersionDependants) (all []vaultpb.KeyAction) {
+	if fsm.StateNamed(v.GetState()).Accepts(fsm.ActionDeactivate) {
+		all = append(all, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
+	}
+	if j.Destroy {
+		all = append(all, vaultpb.KeyAction_KEY_ACTION_DESTROY)
+	}
+	return all
+}
+
+// idle returns those of a key's old versions that the job retires, and says why the others stay.
+func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool) (idle []*vaultpb.VersionDependants, detail string) {
+	var parts []string
+	for _, v := range old {
+		switch {
+		case len(j.retirement(v)) == 0:
+		case len(v.GetObstacles()) > 0:
+			parts = append(parts, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), advice.Verdict(v, time.Now().Add(-j.IdleFor))))
+		case j.Destroy && v.GetNeedsOverride():
+			parts = append(parts, fmt.Sprintf("version %d stays (its class protects it as in use)", v.GetVersion()))
+		case !confirmed(v.GetVersion()):
+			parts = append(parts, fmt.Sprintf("version %d stays (it was not idle when the job began)", v.GetVersion()))
+		default:
+			parts, idle = slices.Insert(parts, len(idle), fmt.Sprintf("version %d", v.GetVersion())), append(idle, v)
+		}
+	}
+	const maxStaying = 10 // keeps a line of the results file short
+	if more := len(parts) - len(idle) - maxStaying; more > 0 {
+		parts = append(parts[:len(parts)-more], fmt.Sprintf("%d more stay (conclave key dependants --old)", more))
+	} else if len(parts) == 0 {
+		return nil, "it has no old version to retire"
+	}
+	return idle, strings.Join(parts, ", ")
+}
+
+// planRetirement chooses the versions, and names those who used them before the idle time. plan has one line for each key of the job.
+func (j job) planRetirement(ctx context.Context, e *cli.Env, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult) error {
+	answer := advice.ListDependants(ctx, c, selecting(j.oldVersions(""), filter))
+	if answer.Err != nil {
+		return answer.Err
+	}
+	old := map[string][]*vaultpb.VersionDependants{}
+	for _, v := range answer.Items {
+		old[v.GetKey()] = append(old[v.GetKey()], v)
+	}
+	var retired advice.Dependants
+	for i, k := range j.Keys {
+		idle, detail := j.idle(old[k.Name], func(uint32) bool { return true })
+		if plan[i].Detail = detail; len(idle) == 0 {
+			plan[i].Result = resultWouldSkip
+		}
+		for _, v := range idle {
+			j.Keys[i].Versions, retired.Items = append(j.Keys[i].Versions, v.GetVersion()), append(retired.Items, v)
+		}
+	}
+	impact.Say(e, retired)
+	return nil
+}
+
+// retire asks again, because a job may be continued long after its plan was confirmed.
+func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *vaultpb.Key) (result, detail string, err error) {
+	answer := advice.ListDependants(ctx, c, j.oldVersions(chosen.Name))
+	if answer.Err != nil {
+		return "", "", answer.Err
+	}
+	idle, detail := j.idle(answer.Items, func(v uint32) bool { return slices.Contains(chosen.Versions, v) })
+	if len(idle) == 0 {
+		return resultSkipped, detail, awaitForce(ctx, c, k)
+	}
+	for _, v := range idle {
+		for _, action := range j.retirement(v) {
+			req := &vaultpb.ChangeKeyRequest{Name: chosen.Name, Version: v.GetVersion(), Action: action, Reason: j.Reason}
+			if _, err := c.ChangeKey(ctx, req); err != nil {
+				return "", "", fmt.Errorf("version %d: %w", v.GetVersion(), err)
+			}
+		}
+	}
+	return resultDone, detail, nil
+}

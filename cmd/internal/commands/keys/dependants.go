@@ -1,0 +1,100 @@
+package keys
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+func keyDependants(e *cli.Env) *cobra.Command {
+	filter, asked := &vaultpb.ListKeysRequest{}, &vaultpb.ListDependantsRequest{}
+	c := &cobra.Command{
+		Use: "dependants [NAME]", Aliases: []string{"dependents"}, Short: "Show what depends on each version of one key or of many",
+		Long: "Show what depends on key versions: their callers, however long ago they called, and what needs a key without calling. " +
+			"Stored ciphertexts and offline verifiers cannot be seen.\n\n" +
+			"With --old and --idle-for, the list shows which versions conclave bulk retire would retire, and who must still re-encrypt.",
+		Example: "  conclave key dependants orders --version 1\n  conclave key dependants --old --idle-for 90d\n" +
+			"  conclave key dependants --ending-within 30d",
+		Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if err := listflag.NotEmpty(cmd.Flags(), selectorFlags...); err != nil {
+				return cli.BadArgument(err.Error(), "")
+			}
+			if asked.Name = strings.Join(args, ""); len(args) > 0 && asked.Name == "" {
+				return cli.BadArgument("the name of the key is empty", "")
+			}
+			if cmd.Flags().Changed("idle-for") && asked.IdleFor == nil || cmd.Flags().Changed("ending-within") && asked.EndingWithin == nil {
+				return cli.BadArgument("--idle-for and --ending-within must be longer than zero", "")
+			}
+			answer := advice.ListDependants(cmd.Context(), c, selecting(asked, filter))
+			if answer.Err != nil {
+				return answer.Err
+			}
+			return showDependants(e, asked, answer)
+		}),
+	}
+	cli.ListFilter(e, c, filter)
+	versionFlag(e, c, &asked.Version, "only this version of the named key")
+	c.Flags().BoolVar(&asked.Old, "old", false, "only versions that a rotation has replaced, and whose destruction is not scheduled")
+	c.Flags().Var(cli.Period{Into: &asked.IdleFor}, "idle-for",
+		"count a version as idle if it has no recorded use for this long, for example 90d (default: since its creation)")
+	c.Flags().Var(cli.Period{Into: &asked.EndingWithin}, "ending-within",
+		"only versions that a date ends or narrows within this time, before or after now")
+	return c
+}
+
+// selecting gives q the filters of a list of keys.
+func selecting(q *vaultpb.ListDependantsRequest, f *vaultpb.ListKeysRequest) *vaultpb.ListDependantsRequest {
+	q.Prefix, q.States, q.Classes, q.Algorithms, q.Labels = f.GetPrefix(), f.GetStates(), f.GetClasses(), f.GetAlgorithms(), f.GetLabels()
+	q.PageSize = cli.MaxPage
+	return q
+}
+
+// showDependants prints a table for the questions that have one verdict for each version, and otherwise the whole answer.
+func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.Dependants) error {
+	switch {
+	case e.Structured():
+		return impact.Print(e, answer)
+	case len(answer.Items) == 0:
+		e.Say("no version matches")
+		return nil
+	case q.GetEndingWithin() != nil:
+		var b strings.Builder
+		for _, v := range answer.Items {
+			for _, end := range v.GetEnds() {
+				fmt.Fprintf(&b, "%s: %s of version %d of %s\n", plain.Date(end.GetAt().AsTime()), end.GetEvent(), v.GetVersion(), v.GetKey())
+			}
+		}
+		return e.WriteText(cli.PrintableLines(b.String() + "\n" + strings.Join(answer.Lines(), "\n")))
+	case !q.GetOld() && q.GetIdleFor() == nil:
+		return e.WriteText(strings.Join(answer.Lines(), "\n") + "\n")
+	}
+	var since time.Time
+	if q.GetIdleFor() != nil {
+		since = time.Now().Add(-q.GetIdleFor().AsDuration())
+	}
+	rows := make([]any, len(answer.Items)) // any: as cli.Object holds lists
+	for i, v := range answer.Items {
+		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", advice.Verdict(v, since))
+	}
+	for _, f := range answer.Gaps() {
+		for _, line := range f.Lines() {
+			e.Say("%s", line)
+		}
+	}
+	e.Say("%s", advice.Unseen)
+	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{
+		Brief: cli.ColumnsOf("key", "version", "state", "idle", "detail"),
+		Wide:  cli.ColumnsOf("key", "version", "state", "idle", "last_used_at", "recorded_since", "detail"),
+	})
+}

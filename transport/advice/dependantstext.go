@@ -1,0 +1,185 @@
+package advice
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// Unseen is the limit of every answer about dependants.
+const Unseen = "stored ciphertexts and offline verifiers cannot be seen"
+
+// idleNamed bounds the versions without a dependant that get a line each. Dependants are never left out.
+const idleNamed = 3
+
+// Finding is one paragraph of an answer. Its texts are single lines.
+type Finding struct {
+	Text    string
+	Details []string
+	Warns   bool
+}
+
+// Findings words the answer, for the command line, the console, approvers and Vault's API alike.
+func (d Dependants) Findings() (all []Finding) {
+	var idle []Finding
+	var since *timestamppb.Timestamp
+	for _, v := range d.Items {
+		subject := quote.Line(fmt.Sprintf("version %d of %s", v.GetVersion(), v.GetKey()))
+		if details := dependantLines(v); len(details) > 0 {
+			all = append(all, Finding{subject + " has dependants", details, true})
+		} else if v.GetRecordedSince() != nil {
+			idle = append(idle, Finding{Text: subject + " has " + noUseSince(v.GetRecordedSince())})
+			since = later(since, v.GetRecordedSince())
+		}
+	}
+	if len(idle) > idleNamed {
+		idle = []Finding{{Text: plain.Count(len(idle), "version") + " have " + noUseSince(since)}}
+	}
+	if all = slices.Concat(all, idle, d.Gaps()); len(all) > 0 {
+		all = append(all, Finding{Text: Unseen})
+	}
+	return all
+}
+
+// Gaps says what the answer does not cover, each thing once.
+func (d Dependants) Gaps() []Finding {
+	f, seen := Finding{Text: "the list of dependants may be incomplete", Warns: d.Err != nil}, map[string]bool{}
+	for _, v := range d.Items {
+		for _, g := range v.GetGaps() {
+			line := cmp.Or(g.GetReason(), fmt.Sprintf("uses until %s may be missing (%s)", plain.Date(g.GetTo().AsTime()), g.GetCause()))
+			if g.GetNode() != "" {
+				line = "node " + g.GetNode() + ": " + line
+			}
+			if f.Warns = f.Warns || !g.GetBrief(); !seen[line] {
+				seen[line], f.Details = true, append(f.Details, quote.Line(line))
+			}
+		}
+	}
+	if d.Err != nil {
+		f.Details = append(f.Details, quote.Line(d.Err.Error()))
+	}
+	if len(f.Details) == 0 {
+		return nil
+	}
+	return []Finding{f}
+}
+
+// Warns reports whether something depends on a version, or may do so unseen.
+func (d Dependants) Warns() bool {
+	return slices.ContainsFunc(d.Findings(), func(f Finding) bool { return f.Warns })
+}
+
+// Lines is the answer for a terminal.
+func (d Dependants) Lines() (all []string) {
+	for _, f := range d.Findings() {
+		all = append(all, f.Lines()...)
+	}
+	return all
+}
+
+// Lines is the finding for a terminal.
+func (f Finding) Lines() []string {
+	all := []string{f.Text}
+	if f.Warns {
+		all[0] = "warning: " + f.Text
+	}
+	if len(f.Details) > 0 {
+		all[0] += ":"
+	}
+	for _, detail := range f.Details {
+		all = append(all, "  "+detail)
+	}
+	return all
+}
+
+func noUseSince(t *timestamppb.Timestamp) string {
+	return "no recorded use since " + plain.Date(t.AsTime())
+}
+
+// CallerName names a caller as grants do. Tang has no login, so its clients are known by their addresses.
+func CallerName(c *vaultpb.VersionCaller) string {
+	if fsm.Action(c.GetAction()).ServesTang() {
+		return "the machine at " + c.GetAddress()
+	}
+	return string(fsm.WhoOf(fsm.Actor(c.GetPrincipal())))
+}
+
+func dependantLines(v *vaultpb.VersionDependants) (all []string) {
+	var named *timestamppb.Timestamp
+	for _, c := range v.GetCallers() {
+		named = later(named, c.GetLast())
+		all = append(all, fmt.Sprintf("%s: %s, %s, last on %s",
+			CallerName(c), fsm.Action(c.GetAction()).Verb(), plain.Count(int(c.GetCount()), "time"), plain.Date(c.GetLast().AsTime())))
+	}
+	switch last := v.GetLastUsedAt().AsTime(); {
+	case v.GetLastUsedAt() == nil:
+	case v.GetCallersHidden():
+		all = append(all, "callers whose names you may not see, last on "+plain.Date(last))
+	case v.GetOtherUses() > 0:
+		all = append(all, fmt.Sprintf("%s by further callers: conclave usage list --key %s --version %d",
+			plain.Count(int(v.GetOtherUses()), "use"), v.GetKey(), v.GetVersion()))
+	case last.Sub(named.AsTime()) > time.Minute: // the ledger and the log read the clock at different moments
+		all = append(all, "a caller who is missing from the record, last on "+plain.Date(last))
+	}
+	if v.GetHeldBy() != "" {
+		all = append(all, obstacleText(v.GetHeldBy()))
+	}
+	if n := v.GetCertificates(); n > 0 {
+		all = append(all, fmt.Sprintf("%s, until %s; only an active version signs CRLs and OCSP responses",
+			plain.Count(int(n), "unexpired certificate"), plain.Date(v.GetCertificatesExpireAt().AsTime())))
+	}
+	for _, c := range v.GetCopies() {
+		all = append(all, "an exported copy, which no change here reaches: "+Place(c))
+	}
+	if slices.ContainsFunc(v.GetCopies(), func(c *vaultpb.KeyCopy) bool { return fsm.Cloud(c.GetCloud()) == fsm.CloudAWS }) {
+		all = append(all, AWSDurability)
+	}
+	for i, line := range all {
+		all[i] = quote.Line(line)
+	}
+	return all
+}
+
+var obstacleTexts = map[dependence.Obstacle]string{
+	dependence.Current:       "it has not been replaced",
+	dependence.Reserved:      "the cluster manages it",
+	dependence.Used:          "it was used",
+	dependence.New:           "it is younger than the idle time",
+	dependence.Gap:           "the record of uses has a gap",
+	dependence.Certificates:  "it has unexpired certificates",
+	dependence.CloudCopy:     "a cloud may need its copy imported again",
+	dependence.ObjectClients: "it is handed out, and a client such as a database may need it at its next start",
+	dependence.TangBindings:  "disks that are bound to it with Tang need it at their next boot",
+	dependence.WalletFunds:   "funds at the wallet's addresses can be moved only with it",
+}
+
+func obstacleText(name string) string { return cmp.Or(obstacleTexts[dependence.Obstacle(name)], name) }
+
+// Verdict says in one line why a version cannot be retired yet and who has used it since a time, or else since when it is idle.
+func Verdict(v *vaultpb.VersionDependants, since time.Time) string {
+	var all, names []string
+	for _, c := range v.GetCallers() {
+		if name := CallerName(c); c.GetLast().AsTime().After(since) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 && v.GetOtherUses() > 0 {
+		names = append(names, "others")
+	}
+	for _, o := range v.GetObstacles() {
+		if all = append(all, obstacleText(o)); dependence.Obstacle(o) == dependence.Used && len(names) > 0 {
+			all[len(all)-1] += " by " + strings.Join(names, ", ")
+		}
+	}
+	return cmp.Or(strings.Join(all, "; "), noUseSince(later(v.GetRecordedSince(), v.GetLastUsedAt())))
+}

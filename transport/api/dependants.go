@@ -1,0 +1,70 @@
+package api
+
+import (
+	"context"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// ListDependants implements vaultpb.KeysServer.
+func (s keysServer) ListDependants(ctx context.Context, r *vaultpb.ListDependantsRequest) (*vaultpb.ListDependantsReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListDependantsReply, error) {
+		p, err := s.vault.Dependants.List(ctx, c, vault.DependantsQuery{
+			Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Request: r.GetApprovalRequest(),
+			Filter: vault.KeyFilter{
+				Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
+			},
+			Old: r.GetOld(), EndingWithin: duration(r.GetEndingWithin()), IdleFor: duration(r.GetIdleFor()),
+			Token: r.GetPageToken(), Size: int(r.GetPageSize()),
+		})
+		return &vaultpb.ListDependantsReply{Items: each(p.Versions, dependantsToPB), NextPageToken: p.Next, Index: p.Index}, err
+	})
+}
+
+func dependantsToPB(d vault.VersionDependants) *vaultpb.VersionDependants {
+	pb := &vaultpb.VersionDependants{
+		Key: string(d.Key), Version: uint32(d.Version), State: d.State.String(),
+		Callers: each(d.Callers, versionCallerToPB), CallersHidden: d.Hidden, OtherUses: d.Overflow.Count,
+		LastUsedAt: stamp(fsm.TimeOf(d.LastUsed)), RecordedSince: stamp(fsm.TimeOf(d.RecordedSince)),
+		HeldBy: string(d.HeldBy), Certificates: d.Certificates.Count, CertificatesExpireAt: stamp(d.Certificates.Until),
+		Copies: each(d.Copies, copyToPB), Ends: each(d.Ends, versionEndToPB), NeedsOverride: d.Protected,
+		Obstacles: each(d.Obstacles, func(o dependence.Obstacle) string { return string(o) }),
+	}
+	for i, c := range d.Copies {
+		if c.Recipient == [32]byte{} {
+			pb.Copies[i].RecipientSha256 = ""
+		}
+	}
+	for _, g := range d.Gaps {
+		gap := &vaultpb.RecordGap{
+			Node: string(g.Node), Cause: string(g.Cause), From: stamp(fsm.TimeOf(g.From)), To: stamp(fsm.TimeOf(g.To)), Brief: g.Brief(),
+		}
+		if pb.Gaps = append(pb.Gaps, gap); !d.Hidden {
+			gap.Reason = g.Reason()
+		}
+	}
+	return pb
+}
+
+func versionCallerToPB(c vault.Caller) *vaultpb.VersionCaller {
+	pb := &vaultpb.VersionCaller{
+		Principal: string(c.Who), Action: string(c.Action), Count: c.Count, First: stamp(fsm.TimeOf(c.First)), Last: stamp(fsm.TimeOf(c.Last)),
+	}
+	if c.From.IsValid() {
+		pb.Address = c.From.String()
+	}
+	return pb
+}
+
+var lossEvents = map[fsm.DueKind]keydates.Event{
+	fsm.DueDeactivate: keydates.OriginatorEnd, fsm.DueProcessingEnd: keydates.RecipientEnd, fsm.DueDestroy: keydates.Destruction,
+}
+
+func versionEndToPB(l fsm.Loss) *vaultpb.VersionEnd {
+	return &vaultpb.VersionEnd{Event: string(lossEvents[l.Kind]), At: stamp(l.At), Done: l.Done}
+}

@@ -1,0 +1,110 @@
+package vault
+
+import (
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+)
+
+// VersionDependants is what depends on one version of a key. Stored ciphertexts and offline verifiers cannot be seen.
+type VersionDependants struct {
+	Key     fsm.KeyName
+	Version fsm.Version
+	State   fsm.KeyState
+
+	VersionUse              // of all time, because a yearly job is a dependant too
+	Hidden        bool      // the names of callers and nodes were removed
+	LastUsed      time.Time // zero: no use is recorded
+	RecordedSince time.Time
+	Gaps          []UseGap
+
+	HeldBy       dependence.Obstacle
+	Certificates Unexpired
+	Copies       []fsm.Copy
+	Ends         []fsm.Loss
+	Obstacles    []dependence.Obstacle
+	Protected    bool // its destruction needs an override
+}
+
+// Unexpired counts a version's certificates. Revoked ones count, because the version signs their revocation.
+type Unexpired struct {
+	Count uint64
+	Until fsm.Time
+}
+
+func unexpiredOf(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]Unexpired {
+	all := map[fsm.Version]Unexpired{}
+	for c := range s.Issuers().IssuedBy(name, "") {
+		if had := all[c.Version]; c.NotAfter.After(now) {
+			all[c.Version] = Unexpired{had.Count + 1, max(had.Until, c.NotAfter)}
+		}
+	}
+	return all
+}
+
+// dependantsOf joins the replicated facts about a version with the nodes' record of its uses.
+func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord) VersionDependants {
+	d := VersionDependants{
+		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
+		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()),
+	}
+	d.LastUsed = d.Last()
+	for _, gap := range record.Gaps {
+		if !gap.reaches(v.CreatedAt.Time()) {
+			continue
+		}
+		if d.Gaps = append(d.Gaps, gap); !gap.Brief() && gap.To.After(d.RecordedSince) {
+			d.RecordedSince = gap.To
+		}
+	}
+	// The ledger is less exact, but it is replicated, so it knows of uses on a node that is gone.
+	if told, _ := s.Ledger().Record(k.ID).Version(v.Version); len(d.Gaps) > 0 && told.LastUsed.Time().After(d.LastUsed) {
+		d.LastUsed = told.LastUsed.Time()
+	}
+	for _, c := range k.Copies {
+		if c.Version == v.Version {
+			d.Copies = append(d.Copies, c)
+		}
+	}
+	if len(d.Copies) == 0 && v.Dates != nil && !v.Dates.ExportedAt.IsZero() {
+		d.Copies = []fsm.Copy{{Version: v.Version, At: v.Dates.ExportedAt}}
+	}
+	return d
+}
+
+// reaches reports whether a gap may hide uses since a time. One that still lasts does, whatever the nodes' clocks say.
+func (g UseGap) reaches(since time.Time) bool {
+	return g.Cause == usage.GapUnreachable || g.Cause == usage.GapIndexing || !g.To.Before(since)
+}
+
+// obstacles lists what speaks against retiring a version that must have been idle since a time. The zero time means its whole life.
+func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time) (all []dependence.Obstacle) {
+	add := func(o dependence.Obstacle, applies bool) {
+		if applies {
+			all = append(all, o)
+		}
+	}
+	issuing, _ := s.Issuers().Signing(k.Name)
+	add(dependence.Current, d.Version >= k.Primary || d.State == fsm.StatePreActive || d.Version == issuing.Version)
+	add(dependence.Reserved, k.Name.Own())
+	add(dependence.Used, d.LastUsed.After(since))
+	add(dependence.New, !since.IsZero() && k.VersionRecord(d.Version).CreatedAt.Time().After(since))
+	add(dependence.Gap, slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() && g.reaches(since) }))
+	add(d.HeldBy, d.HeldBy != "")
+	add(dependence.Certificates, d.Certificates.Count > 0)
+	add(dependence.CloudCopy, slices.ContainsFunc(d.Copies, func(c fsm.Copy) bool {
+		return c.Cloud != "" || c.Recipient == [32]byte{} // a copy whose place is not recorded may be in a cloud
+	}))
+	return all
+}
+
+// hideNames leaves when the version was last used, and when the record has gaps.
+func (d *VersionDependants) hideNames() {
+	d.Hidden, d.VersionUse = true, VersionUse{}
+	for i, gap := range d.Gaps {
+		d.Gaps[i] = UseGap{Gap: gap.Gap}
+	}
+}

@@ -1,0 +1,210 @@
+package vault
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity/access"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+const (
+	// maxDependantLines ends a page. A line is a version, a caller, a gap or a copy, and has at most about 1 KiB.
+	maxDependantLines = 2000
+	// callersTime is how long a node may take to answer before it counts as a gap.
+	callersTime = 3 * time.Second
+	// withinKey begins the token of a page that continues a key: from:VERSION:NAME.
+	withinKey = "from:"
+)
+
+// Dependants answers what depends on key versions. Every step that ends or narrows a key's use shows this answer.
+type Dependants struct {
+	plane  *control.Plane
+	keys   *Keys
+	uses   *Uses
+	access *access.Keeper
+}
+
+// DependantsQuery selects versions, either of one key or of those that a filter chooses.
+type DependantsQuery struct {
+	Name    fsm.KeyName
+	Version fsm.Version // 0: all that are not destroyed
+	Request string      // an open request about the key, which the caller may see
+	Filter  KeyFilter
+
+	Old          bool          // only those below the primary version whose destruction is not scheduled
+	EndingWithin time.Duration // only those with a loss of use so long before or after now; 0: any
+	IdleFor      time.Duration // decides the obstacles; 0: since the version's creation
+
+	Token string
+	Size  int // in keys
+}
+
+// DependantsPage is a page of versions. Next is empty on the last one.
+type DependantsPage struct {
+	Versions []VersionDependants
+	Next     string
+	Index    uint64
+}
+
+func (q DependantsQuery) validate() error {
+	switch {
+	case q.EndingWithin < 0 || q.IdleFor < 0:
+		return fmt.Errorf("%w: ending_within and idle_for cannot be negative", control.ErrInvalid)
+	case q.Name == "" && (q.Version != 0 || q.Request != ""):
+		return fmt.Errorf("%w: a version or an approval request needs the name of a key", control.ErrInvalid)
+	case q.Name != "" && !reflect.ValueOf(q.Filter).IsZero():
+		return fmt.Errorf("%w: give either the name of a key or filters", control.ErrInvalid)
+	}
+	_, err := control.PageSize(q.Size)
+	return err
+}
+
+// chosenVersion is a version that a query selects, with the dates that the answer shows.
+type chosenVersion struct {
+	*fsm.KeyVersion
+	ends []fsm.Loss
+}
+
+func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, now fsm.Time) (all []chosenVersion) {
+	ends := map[fsm.Version][]fsm.Loss{}
+	for _, l := range s.Schedule().Losses(k, now) {
+		if q.EndingWithin == 0 && !l.Done || q.EndingWithin != 0 && l.Within(now, q.EndingWithin) {
+			ends[l.Version] = append(ends[l.Version], l)
+		}
+	}
+	for i := range k.Versions {
+		switch v := &k.Versions[i]; {
+		case v.Version < from, q.Version != 0 && v.Version != q.Version:
+		case q.Old && (v.Version >= k.Primary || v.State.Doomed()):
+		case q.EndingWithin != 0 && len(ends[v.Version]) == 0:
+		case q.EndingWithin == 0 && q.Version == 0 && v.State.Destroyed():
+		default:
+			all = append(all, chosenVersion{v, ends[v.Version]})
+		}
+	}
+	return all
+}
+
+// List answers for the keys that the caller may read. It names callers only to those who may list uses or the key's grants.
+// It never looks at a decoy's mark, so neither the answer nor what is done with it tells a decoy from another key.
+func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
+	if err := q.validate(); err != nil {
+		return DependantsPage{}, err
+	}
+	keys, from, err := ds.keysOf(ctx, c, q)
+	if err != nil {
+		return DependantsPage{}, err
+	}
+	s, now := ds.plane.State(), ds.plane.Now()
+	var ids []fsm.KeyID
+	chosen := make([][]chosenVersion, len(keys.Keys))
+	for i := range keys.Keys {
+		if chosen[i] = q.versions(s, &keys.Keys[i], from, fsm.TimeOf(now)); len(chosen[i]) > 0 {
+			ids = append(ids, keys.Keys[i].ID)
+		}
+	}
+	page := DependantsPage{Next: keys.Next, Index: keys.Index}
+	if len(ids) == 0 {
+		return page, nil
+	}
+	var idleSince time.Time
+	if q.IdleFor != 0 {
+		idleSince = now.Add(-q.IdleFor)
+	}
+	record, lines := ds.callers(ctx, ids), 0
+	for i := range keys.Keys {
+		k := &keys.Keys[i]
+		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
+		names := policy.Authorize(s, c, fsm.ReadUses, fsm.Resource{}) == nil || may(fsm.ReadGrants)
+		certificates := unexpiredOf(s, k.Name, fsm.TimeOf(now))
+		for _, v := range chosen[i] {
+			if lines >= maxDependantLines {
+				page.Next = fmt.Sprintf("%s%d:%s", withinKey, v.Version, k.Name)
+				return page, nil
+			}
+			d := dependantsOf(s, k, v.KeyVersion, record)
+			d.Ends, d.Certificates = v.ends, certificates[v.Version]
+			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
+			if d.Obstacles = d.obstacles(s, k, idleSince); names {
+				policy.Note(ctx, fsm.ReadUses)
+			} else {
+				d.hideNames()
+			}
+			for j, copied := range d.Copies {
+				if !may(fsm.ReadKey) { // an approver
+					d.Copies[j] = fsm.Copy{Version: copied.Version, Cloud: copied.Cloud, At: copied.At}
+				}
+			}
+			page.Versions, lines = append(page.Versions, d), lines+1+len(d.Callers)+len(d.Gaps)+len(d.Copies)
+		}
+	}
+	return page, nil
+}
+
+// callers leaves time to answer with what the other nodes know, if one of them hangs.
+func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
+	patience := callersTime
+	if deadline, bounded := ctx.Deadline(); bounded {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return ds.uses.Callers(ctx, ids, time.Time{})
+}
+
+// keysOf returns the keys of a page. A page that continues a key has only that key, from the returned version on.
+func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q DependantsQuery) (KeyPage, fsm.Version, error) {
+	rest, continues := strings.CutPrefix(q.Token, withinKey)
+	if q.Name == "" && !continues {
+		if q.EndingWithin != 0 && len(q.Filter.States) == 0 { // keys that were just destroyed belong in the list
+			for state := fsm.StatePreActive; state <= fsm.StateDestroyedCompromised; state++ {
+				q.Filter.States = append(q.Filter.States, state.String())
+			}
+		}
+		page, err := ds.keys.List(ctx, c, q.Filter, q.Token, q.Size)
+		return page, 0, err
+	}
+	name, from := q.Name, fsm.Version(0)
+	if q.Token != "" {
+		number, key, _ := strings.Cut(rest, ":")
+		n, err := strconv.ParseUint(number, 10, 32)
+		if name, from = fsm.KeyName(key), fsm.Version(n); !continues || err != nil || q.Name != "" && name != q.Name {
+			return KeyPage{}, 0, fmt.Errorf("%w: the page token %.40q; list again from the beginning", control.ErrInvalid, q.Token)
+		}
+	}
+	k, index, err := ds.key(ctx, c, name, q.Request)
+	if err == nil && q.Version != 0 && k.VersionRecord(q.Version) == nil {
+		err = fmt.Errorf("%w: key %s has no version %d", guard.ErrNotFound, name, q.Version)
+	}
+	page := KeyPage{Keys: []fsm.Key{k}, Index: index}
+	if q.Name == "" {
+		page.Next = After(k)
+	}
+	return page, from, err
+}
+
+// key reads a key for a caller who may read it, or who may see an open request that would end or narrow its use.
+func (ds *Dependants) key(ctx context.Context, c policy.Principal, name fsm.KeyName, request string) (fsm.Key, uint64, error) {
+	if request == "" {
+		return ds.plane.Key(ctx, c, name)
+	}
+	r, index, err := ds.access.Request(ctx, c, request)
+	if err != nil {
+		return fsm.Key{}, 0, err
+	}
+	k, found := ds.plane.State().Key(name)
+	open := r.State == access.Waiting || r.State == access.Approved
+	if !found || !open || dependence.Narrowed(r.Command).Key != name {
+		return fsm.Key{}, 0, fmt.Errorf("%w: request %s is closed, or does not restrict that key", control.ErrInvalid, request)
+	}
+	return k, index, nil
+}

@@ -1,0 +1,62 @@
+// Package dependence names the reasons why a key version may still be needed. Nodes and clients share these names.
+package dependence
+
+import "github.com/conclave-vault/conclave/fsm"
+
+// Obstacle is a reason not to retire a version without looking at it. The API shows the values.
+type Obstacle string
+
+// The obstacles.
+const (
+	Current       Obstacle = "current"  // it is the primary version, a coming one, or the one with which a CA issues
+	Reserved      Obstacle = "reserved" // the key is one of the cluster's own
+	Used          Obstacle = "used"
+	New           Obstacle = "new" // it is younger than the time for which it must be idle
+	Gap           Obstacle = "gap"
+	Certificates  Obstacle = "certificates"
+	CloudCopy     Obstacle = "cloud-copy"
+	ObjectClients Obstacle = "object-clients"
+	TangBindings  Obstacle = "tang-bindings"
+	WalletFunds   Obstacle = "wallet-funds"
+)
+
+// OfKind returns what needs keys of a kind without calling, or "". No record says when such a need ends.
+func OfKind(kind *fsm.KeyKind) Obstacle {
+	switch {
+	case kind.HandedOut():
+		return ObjectClients
+	case kind.Allows(fsm.OpTangRecover):
+		return TangBindings
+	case kind.Marks.Wallet:
+		return WalletFunds
+	}
+	return ""
+}
+
+// Subject is a key, one of its versions, or all keys of a class.
+type Subject struct {
+	Key     fsm.KeyName
+	Version fsm.Version
+	Class   string
+}
+
+// Narrowed returns what may lose some of its uses by a command, or the zero Subject.
+func Narrowed(command fsm.Command) Subject {
+	switch c := command.(type) {
+	case fsm.ChangeKey:
+		if c.Action != fsm.ActionActivate && c.Action != fsm.ActionResume && c.Action != fsm.ActionCancelDestroy {
+			return Subject{Key: c.Name, Version: c.Version}
+		}
+	case fsm.UpdateKey:
+		if c.NeverExportable {
+			return Subject{Key: c.Name}
+		} else if c.DeactivateAt != nil && !c.DeactivateAt.IsZero() {
+			return Subject{Key: c.Name, Version: c.Version}
+		}
+	case fsm.SetKeyClass, fsm.SetBudget, fsm.DestroyObject, fsm.RenameObject, fsm.SetTangNetworks:
+		return Subject{Key: fsm.KeyOf(c)}
+	case fsm.UpdateClass:
+		return Subject{Class: c.Class.Name}
+	}
+	return Subject{}
+}
