@@ -147,7 +147,7 @@ func keys(t *testing.T, c *rig.Cluster) {
 	look(b, "key")
 	tabTo(t, b, "Suspend…")
 	b.Press(browser.Enter)
-	await(b, "Version 1: active becomes suspended", "These would notice")
+	await(b, "Version 1: active becomes suspended", "Show what depends on it")
 	tabTo(t, b, "Reason, for the log")
 	b.Press("odd traffic", browser.Enter)
 	b.Await("active → suspended")
