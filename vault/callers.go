@@ -165,18 +165,6 @@ func hostOf(s usage.Source) netip.Addr {
 	return host.Unmap().WithZone("")
 }
 
-// usesQuestion and usesAnswer are the messages of kindUses. A release without a summary ignores Lookup, and answers without Found.
-type (
-	usesQuestion struct {
-		usage.Query
-		Lookup *usage.Lookup `cbor:",omitempty"`
-	}
-	usesAnswer struct {
-		usage.Page
-		Found *usage.Found `cbor:",omitempty"`
-	}
-)
-
 var errNoSummary = errors.New("it runs a release that keeps no usage summary; upgrade it, or see: conclave usage list")
 
 // nodeSummary is one node's answer to a lookup.
@@ -203,7 +191,7 @@ func (u *Uses) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup)
 	ctx, cancel := context.WithTimeout(ctx, u.plane.AskTimeout())
 	defer cancel()
 	q.KeyIDs = q.KeyIDs[sum.Keys:min(len(q.KeyIDs), sum.Keys+lookupKeys)]
-	a, err := control.Ask[usesAnswer](ctx, u.plane, sum.node.ID, kindUses, usesQuestion{usage.Query{From: math.MaxUint64}, &q})
+	a, err := control.Ask[usage.Page](ctx, u.plane, sum.node.ID, kindUses, usage.Query{From: math.MaxUint64, Lookup: &q})
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,8 @@ func TestCallersAreAddedUpOverNodes(t *testing.T) {
 		_, _, err := n.Crypto.Rewrap(t.Context(), w.Admin, "box", vault.Ciphertext{Bytes: old.Bytes}, 3)
 		w.must(err)
 	}
-	if _, err := w.Node("n1").Crypto.Decrypt(t.Context(), w.Client(fsm.RoleUser, "bob"), "box", vault.Ciphertext{Bytes: old.Bytes}); err == nil {
+	bob := w.Client(fsm.RoleUser, "bob")
+	if _, err := w.Node("n1").Crypto.Decrypt(t.Context(), bob, "box", vault.Ciphertext{Bytes: old.Bytes}); err == nil {
 		t.Fatal("bob may decrypt")
 	}
 	record := w.wantCallers("box", "1 encrypt 1", "1 rewrap 3", "3 encrypt 3")
@@ -113,7 +114,7 @@ func (p peersWithoutSummary) Call(ctx context.Context, to fsm.NodeID, kind strin
 		return p.Peers.Call(ctx, to, kind, payload)
 	}
 	return control.Serve(payload, func(q usage.Query) (usage.Page, error) {
-		q.Version = 0
+		q.Version, q.Lookup = 0, nil
 		known, err := control.Encode(q)
 		if err != nil {
 			return usage.Page{}, err
@@ -136,7 +137,8 @@ func TestANodeWithoutASummaryIsAGapOrIsReadFromItsLog(t *testing.T) {
 	if gaps := w.wantCallers("mac").Gaps; len(gaps) != 1 || gaps[0].Node != "n2" {
 		t.Errorf("gaps: %v", gaps)
 	}
-	got, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, vault.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}, nil, "")
+	second := vault.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}
+	got, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, second, nil, "")
 	if err != nil || len(got.Lines) != 1 || got.Lines[0].Count != 2 || len(got.Unanswered) > 0 {
 		t.Errorf("%+v, %v", got, err)
 	}

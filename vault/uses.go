@@ -259,13 +259,12 @@ func CheckUseFilter(f UseFilter) error {
 func (u *Uses) Log() *usage.Log { return u.usage }
 
 func (u *Uses) answerPeers() {
-	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usesQuestion) (usesAnswer, error) {
+	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usage.Query) (usage.Page, error) {
 		if q.Lookup != nil {
 			found, err := u.usage.Lookup(ctx, *q.Lookup)
-			return usesAnswer{Found: &found}, err
+			return usage.Page{Found: &found}, err
 		}
-		page, err := u.local(q.Query)
-		return usesAnswer{Page: page}, err
+		return u.local(q)
 	})
 }
 

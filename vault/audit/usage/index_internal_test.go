@@ -312,7 +312,9 @@ func TestASearchReadsOnlyTheSpansThatMayMatch(t *testing.T) {
 func TestDamageUnderARunningNodeIsRepaired(t *testing.T) {
 	loseEntry := func(n *indexed) {
 		s := n.index.store
-		n.must(s.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(storeFormat)).Delete(s.historyKey(Version{"payments", 1})) }))
+		n.must(s.db.Update(func(tx *bbolt.Tx) error {
+			return tx.Bucket([]byte(storeFormat)).Delete(s.historyKey(Version{"payments", 1}))
+		}))
 	}
 	for name, damage := range map[string]func(*indexed){
 		"cut":                          func(n *indexed) { n.must(os.Truncate(n.index.path(), 0)) },

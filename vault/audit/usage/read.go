@@ -21,6 +21,8 @@ type Query struct {
 	Filter
 	// End is the number behind the last record to look at; 0: all. With the End of its first page a list ends, however fast the log grows.
 	End uint64
+	// Lookup asks another node for Page.Found in place of records. Read ignores it, and so does a release without a summary.
+	Lookup *Lookup `cbor:",omitempty"`
 }
 
 // Page is an answer. Next is the number to go on with; it is behind everything when Done. Where uses stayed out of a full log, a record of KindGap stands between the others,
@@ -35,6 +37,8 @@ type Page struct {
 	Begins time.Time
 	// First is when the first file that is here was begun. A log whose files were all taken while the node was off cannot tell that by itself.
 	First time.Time
+	// Found answers Query.Lookup.
+	Found *Found `cbor:",omitempty"`
 }
 
 // pageSegments bounds how many segments one query reads through: some tens of milliseconds.

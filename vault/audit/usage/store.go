@@ -45,6 +45,7 @@ var storeEncoding, _ = cbor.EncOptions{Time: cbor.TimeRFC3339NanoUTC}.EncMode()
 
 // storeState is written with every transaction.
 type storeState struct {
+	_        struct{} `cbor:",toarray"`
 	Progress progress
 	// Digest covers all other entries. Their seals show changes, but an entry that is lost would read as "no recorded use".
 	Digest  uint64

@@ -121,7 +121,8 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 				reply, err := list(ctx, q, opts...)
 				missing = reply.GetUnanswered()
 				if err == nil && q.GetVersion() != 0 { // nodes up to release 0.4 ignore it
-					reply.Items = slices.DeleteFunc(reply.Items, func(u *vaultpb.Use) bool { return u.GetKey() != "" && u.GetVersion() != q.GetVersion() })
+					other := func(u *vaultpb.Use) bool { return u.GetKey() != "" && u.GetVersion() != q.GetVersion() }
+					reply.Items = slices.DeleteFunc(reply.Items, other)
 				}
 				return reply, err
 			}

@@ -133,7 +133,8 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 		return err
 	}
 	in.key, in.twins = reply.GetKey(), reply
-	if in.version != 0 && !slices.ContainsFunc(in.key.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetVersion() >= in.version }) {
+	reaches := func(v *vaultpb.KeyVersion) bool { return v.GetVersion() >= in.version }
+	if in.version != 0 && !slices.ContainsFunc(in.key.GetVersions(), reaches) {
 		return kind.New(kind.NotFound, fmt.Sprintf("key %q has no version %d", name, in.version), nil)
 	}
 	if warning := advice.Unrecognised(in.key, 0); warning != "" {
