@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 func TestAProtectedVersionIsNeitherDeletedNorTrimmed(t *testing.T) {
@@ -38,4 +39,14 @@ func TestAProtectedVersionIsNeitherDeletedNorTrimmed(t *testing.T) {
 	if versions()[0].Held == nil {
 		t.Error("a decryption has not held the trimmed version")
 	}
+}
+
+func TestADatabaseThatAsksForItsScheduledKeyRaisesTheAlert(t *testing.T) {
+	t.Parallel()
+	w, only := startKV(t)
+	w.change(only, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
+	w.change(only, vaultpb.KeyAction_KEY_ACTION_DESTROY)
+	w.expect(200, `"options":{"version":"2"}`, "db", "GET", "sys/mounts/kmip/db/tune", "") // or the plug-in never asks
+	w.expect(404, "no object named 1", "db", "GET", "kmip/db/data/1", "")
+	w.AwaitMisuse(fsm.DestructionTried, "db")
 }

@@ -67,6 +67,13 @@ func (r kv) read(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	v, err := folder.Latest(r.name)
+	if is(err, kind.NotFound) {
+		for _, k := range folder.Scheduled(r.name) {
+			// The fetch is refused, which tells the officers that the database still needs this key.
+			fetched, _ := r.objects.FetchObject(ctx, &vaultpb.ObjectRequest{Key: k.GetName()})
+			clear(fetched.GetSecret())
+		}
+	}
 	if err == nil && asked != 0 {
 		v, err = folder.Earlier(v, asked)
 	}

@@ -56,16 +56,26 @@ func Read(ctx context.Context, keys vaultpb.KeysClient, name string) (Folder, er
 // Empty reports whether the folder has no object of any name.
 func (f Folder) Empty() bool { return len(f.objects) == 0 }
 
-// HasKeys reports whether an object is named by a number.
-func (f Folder) HasKeys() bool { return len(f.named(IsNumber)) > 0 }
+// HasKeys reports whether an object is named by a number, even if it is scheduled for destruction.
+func (f Folder) HasKeys() bool {
+	return len(f.named(IsNumber, lasting))+len(f.named(IsNumber, scheduled)) > 0
+}
 
-// named returns the objects that have a wanted name, and that are not hidden from clients.
-func (f Folder) named(wanted func(string) bool) (found []*vaultpb.Key) {
+// Scheduled returns the objects that Latest would find for a number, if they were not scheduled for destruction.
+func (f Folder) Scheduled(number string) []*vaultpb.Key {
+	return f.named(func(name string) bool { return name == number }, scheduled)
+}
+
+func lasting(s fsm.KeyState) bool   { return !s.Doomed() }
+func scheduled(s fsm.KeyState) bool { return s == fsm.StateDestroyScheduled }
+
+// named returns the objects that have a wanted name and state, and that are not hidden from clients.
+func (f Folder) named(wanted func(string) bool, state func(fsm.KeyState) bool) (found []*vaultpb.Key) {
 	is := func(a *vaultpb.ObjectAttribute) bool {
 		return a.GetName() == fsm.AttributeName && wanted(string(a.GetValue()))
 	}
 	for _, k := range f.objects {
-		hidden := k.GetObject().GetDestroyedAt() != nil || fsm.StateNamed(k.GetState()).Doomed()
+		hidden := k.GetObject().GetDestroyedAt() != nil || !state(fsm.StateNamed(k.GetState()))
 		if !hidden && slices.ContainsFunc(k.GetObject().GetAttributes(), is) {
 			found = append(found, k)
 		}
@@ -82,7 +92,7 @@ type Version struct {
 
 // Latest returns the latest version of the key with a number.
 func (f Folder) Latest(number string) (Version, error) {
-	found := f.named(func(name string) bool { return name == number })
+	found := f.named(func(name string) bool { return name == number }, lasting)
 	switch {
 	case len(found) == 0:
 		return Version{}, f.refuse(kind.NotFound, "has no object named %s, or you have no access to it", number)
