@@ -33,8 +33,9 @@ part rig "the cluster and the shell that the tests in interop use" \
 part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" \
   package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
   covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
-part rsyslog "rsyslog receives every record, although it is killed" \
-  package=cmd/e2e tests="TestSyslog" pages="siem" install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
+part rsyslog "rsyslog receives every record, although it is killed; the guide to a key passes the PCI report" \
+  package=cmd/e2e tests="TestSyslog TestTheGuidePassesThePCIReport" pages="siem manage-keys" \
+  install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
   covers="vault/audit/feed/ vault/audit/usage/ cmd/internal/node/feeds"
 part rclone "rclone keeps an archive of the logs" \
   package=cmd/e2e tests="TestArchive" pages="audit backup" install="rclone" \

@@ -20,7 +20,7 @@ func ExampleKeys() {
 	defer func() { _ = c.Close() }()
 	ctx := context.Background()
 
-	opts := &client.KeyOptions{Labels: map[string]string{"users": "shop"}}
+	opts := &client.KeyOptions{Labels: map[string]string{"team": "shop"}}
 	key, err := c.Keys().Create(ctx, "receipts", "ed25519", opts)
 	if err != nil {
 		log.Fatal(err)
