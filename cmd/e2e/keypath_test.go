@@ -47,6 +47,9 @@ func TestTheGuidePassesThePCIReport(t *testing.T) {
 		admin.ok(t, manualtest.Split(retire, "90d", "5s")...)
 		return firstVersionIs("deactivated")
 	})
+	if err := admin.ok(t, "key", "show", "cards/pan").has("recipient period ends"); err != nil {
+		t.Error(err)
+	}
 	p.until(b, "key destroy")
 	destroy := b.Args("key destroy")
 	admin.refuses(t, 8, "--override-in-use", destroy...)

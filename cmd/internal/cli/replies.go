@@ -141,6 +141,9 @@ func NextDate(o Object) any {
 			return Phrase{date[0], v}
 		}
 	}
+	if v := o.Get("recipient_period_ends_at"); v != nil && o.Get("processing_ended_at") == nil {
+		return Phrase{"recipient period ends", v}
+	}
 	return nil
 }
 
