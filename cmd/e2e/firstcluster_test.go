@@ -154,7 +154,7 @@ func (s *newSite) holdCeremony() {
 		ends(1, "another card under your name")
 }
 
-func TestTheFirstClusterTakesTwelveCommands(t *testing.T) {
+func TestTheFirstClusterTakesThirteenCommands(t *testing.T) {
 	t.Parallel()
 	s := &newSite{ownCluster: unplanned(t), t: t, page: manualtest.Open(t, "first-cluster.md"), desk: newSitter(t)}
 	s.admin = s.admin.with("HOME", s.desk.dir)
@@ -176,8 +176,8 @@ func TestTheFirstClusterTakesTwelveCommands(t *testing.T) {
 		}
 	}
 	s.admin.input([]byte("hello\n")).ok(t, "verify", "payments/eu", "--signature-file", "hello.sig")
-	if s.commands != 12 {
-		t.Errorf("the page promises twelve commands, and has %d", s.commands)
+	if s.commands != 13 {
+		t.Errorf("the page promises thirteen commands, and has %d", s.commands)
 	}
 	eventually(t, time.Minute, "every node has saved a backup", func() error {
 		for _, n := range s.nodes {

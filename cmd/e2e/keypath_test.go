@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 func TestTheGuidePassesThePCIReport(t *testing.T) {
 	t.Parallel()
 	receiver, c := newRsyslog(t), unplanned(t)
+	receiver.settings = strings.Replace(receiver.settings, "watched", "pci", 1)
 	n := c.plan(t, "ceremony", func(*nodeConfig) {})
 	if err := os.WriteFile(n.config(), append(read(t, n.config()), receiver.settings...), 0o600); err != nil {
 		t.Fatal(err)
