@@ -22,24 +22,12 @@ const lookupKeys = 1000
 type UseRecord struct {
 	Gaps []UseGap
 
-	since    time.Time
 	versions map[usage.Version]VersionUse
 }
 
 // Of returns the recorded uses of a version; the zero value if there are none.
 func (r UseRecord) Of(key fsm.KeyID, v fsm.Version) VersionUse {
 	return r.versions[usage.Version{KeyID: string(key), Version: uint32(v)}]
-}
-
-// CompleteSince returns the time after which the record has only brief gaps. It is not before the time that was asked about.
-func (r UseRecord) CompleteSince() time.Time {
-	since := r.since
-	for _, g := range r.Gaps {
-		if !g.Brief() && g.To.After(since) {
-			since = g.To
-		}
-	}
-	return since
 }
 
 // VersionUse says who got results from a version. Refusals, withheld results and inputs that did not verify are not among them.
@@ -96,6 +84,8 @@ func (g UseGap) Reason() string {
 		return "it was killed, crashed or lost power before " + to + ", and may have lost the uses of its last moments"
 	case usage.GapIndexing:
 		return "its usage summary does not have the uses " + during + " yet; if that lasts, see the node's log"
+	case usage.GapPublic:
+		return "it has counted operations with public keys, such as verifications, only since " + to
 	case usage.GapEvicted:
 		return "its usage summary is full, and has dropped versions that were last used " + during + "; raise usage_log.max_mib"
 	}
@@ -111,9 +101,11 @@ func (u *Uses) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) U
 	}
 	s := u.plane.State()
 	nodes := u.lookup(ctx, s, q)
-	r := UseRecord{Gaps: u.gaps(s, nodes, since), since: since, versions: callersOf(nodes, since)}
-	if created := s.Cluster().CreatedAt.Time(); created.After(since) {
-		r.since = created
+	r := UseRecord{Gaps: u.gaps(s, nodes, since), versions: callersOf(nodes, since)}
+	for _, n := range nodes {
+		if n.PublicSince.After(since) {
+			r.Gaps = append(r.Gaps, UseGap{Node: n.node.ID, Gap: usage.Gap{Cause: usage.GapPublic, To: n.PublicSince}})
+		}
 	}
 	return r
 }

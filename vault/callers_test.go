@@ -64,8 +64,8 @@ func TestCallersAreAddedUpOverNodes(t *testing.T) {
 		t.Fatal("bob may decrypt")
 	}
 	record := w.wantCallers("box", "1 encrypt 1", "1 rewrap 3", "3 encrypt 3")
-	if len(record.Gaps) > 0 || !record.CompleteSince().Equal(w.Node("n1").Control.State().Cluster().CreatedAt.Time()) {
-		t.Errorf("complete since %s, with the gaps %v", record.CompleteSince(), record.Gaps)
+	if len(record.Gaps) > 0 {
+		t.Errorf("gaps: %v", record.Gaps)
 	}
 	w.Down("n3")
 	defer w.Up("n3")

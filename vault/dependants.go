@@ -53,7 +53,7 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	}
 	d.LastUsed = d.Last()
 	for _, gap := range record.Gaps {
-		if !gap.reaches(v.CreatedAt.Time()) {
+		if !gap.reaches(v.CreatedAt.Time()) || (gap.Cause == usage.GapPublic && len(v.PublicKey) == 0) {
 			continue
 		}
 		if d.Gaps = append(d.Gaps, gap); !gap.Brief() && gap.To.After(d.RecordedSince) {

@@ -30,6 +30,8 @@ type progress struct {
 	Last  time.Time // of the latest record, other than one that begins a process or a file
 	Hole  bool      // records are missing since Last, and the next one tells until when
 	Gaps  []Gap
+	// PublicSince is when the summary last read the records of a process whose counts it does not have. See Found.
+	PublicSince time.Time
 }
 
 // folded is the part of the summary that is in memory. The index's mu guards it.

@@ -19,6 +19,7 @@ const (
 	GapUnreachable Cause = "unreachable" // the node did not answer, or its release has no summary
 	GapRemoved     Cause = "removed"     // the node left the cluster with its summary
 	GapRestored    Cause = "restored"    // the cluster was restored from a backup
+	GapPublic      Cause = "public"      // only operations with public keys are missing: see Found.PublicSince
 )
 
 // Gap is a time in which there may have been uses, of any key, that an answer lacks.

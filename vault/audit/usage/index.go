@@ -211,7 +211,11 @@ func (x *index) readLog() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := range entries {
-		x.fold(&entries[i])
+		e := &entries[i]
+		if e.Kind == KindStart && e.Sequence >= x.Head.Next && e.Sequence < x.witnessed || e.Kind == KindHole {
+			x.PublicSince = x.log.Now()
+		}
+		x.fold(e)
 	}
 	if len(entries) > 0 && !x.Hole && x.Head.Next == head.Next {
 		x.Head = head

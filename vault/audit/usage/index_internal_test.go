@@ -349,6 +349,29 @@ func TestTheSummaryKeepsItsCallersWhenTheLogIsReplaced(t *testing.T) {
 	})
 }
 
+func TestTheSummaryKnowsSinceWhenItHasCountedPublicOperations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newIndexed(t)
+		restart := func(withSummary bool) {
+			n.pass(time.Hour)
+			n.stop()
+			n.start(withSummary)
+		}
+		restart(true)
+		if since := n.lookup("payments").PublicSince; !since.IsZero() {
+			t.Errorf("after a plain restart: only since %s", since)
+		}
+		restart(false)
+		restart(true)
+		upgraded := n.Now()
+		n.lookup("payments")
+		restart(true)
+		if since := n.lookup("payments").PublicSince; !since.Equal(upgraded) {
+			t.Errorf("since %s, but the node was upgraded at %s", since, upgraded)
+		}
+	})
+}
+
 func TestTheSummaryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newIndexed(t)

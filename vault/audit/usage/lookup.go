@@ -45,6 +45,9 @@ type Found struct {
 	Gaps    []Gap
 	Began   time.Time // when the log began; zero if a gap covers that
 	Records uint64    // at most so many records of the log are from Lookup.Since on
+	// PublicSince is the time before which operations with public keys may be missing, as after an upgrade. They have no records
+	// from which the summary could be rebuilt. Zero: none is missing.
+	PublicSince time.Time
 }
 
 // Lookup answers from the summary, which includes every use that was recorded before the call, or else has a gap.
@@ -136,7 +139,7 @@ func (x *index) coverage(since time.Time, end uint64) Found {
 	if p.Head.Next < end {
 		gaps = withGap(gaps, GapIndexing, p.Last, now)
 	}
-	return Found{Gaps: gaps, Began: p.Began, Records: records}
+	return Found{Gaps: gaps, Began: p.Began, Records: records, PublicSince: p.PublicSince}
 }
 
 // unmerged returns, for each of the keys, the uses that its stored histories do not have yet.
