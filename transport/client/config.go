@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -47,6 +48,8 @@ type Config struct {
 	ClusterID string
 	// Verify decides about a node's chain of certificates instead of the rules of X.509 with CACert. That the first one is a node's, of this cluster, is checked all the same.
 	Verify func(chain []*x509.Certificate) error
+	// Dial opens a connection to a node's address, for example through a tunnel. The client adds TLS. nil: TCP.
+	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
 	// Discover adds the addresses that the cluster itself lists, after the given ones, once a first call has succeeded.
 	Discover bool
 	// KeepOrder has the nodes tried in the given order however far they are. Without it a client that runs for longer than a minute goes to a near one that serves.

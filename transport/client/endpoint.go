@@ -43,6 +43,7 @@ var alive = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time
 type endpoint struct {
 	address string
 	place   int // among the addresses as they were given or discovered
+	connect func(context.Context, string) (net.Conn, error)
 	conn    *grpc.ClientConn
 	fault   atomic.Pointer[fault]
 	streams streams
@@ -58,7 +59,10 @@ type fault struct {
 }
 
 func newEndpoint(address string, by *caller) (*endpoint, error) {
-	e := &endpoint{address: address}
+	e := &endpoint{address: address, connect: by.Dial}
+	if e.connect == nil {
+		e.connect = func(ctx context.Context, to string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", to) }
+	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(&watchedCredentials{by.tls, e}),
 		grpc.WithContextDialer(e.dial),
@@ -82,7 +86,7 @@ func newEndpoint(address string, by *caller) (*endpoint, error) {
 }
 
 func (e *endpoint) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	conn, err := e.connect(ctx, address)
 	if err != nil {
 		e.fault.Store(&fault{err: err})
 	}

@@ -134,7 +134,7 @@ func (e *Env) LoadToken(cfg *client.Config) error {
 // ConfigOf is for whose certificate and key lie in these files, or for one who has none.
 func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
 	cfg := client.Config{Addresses: e.Addresses(), Discover: e.Flags.Discover, Timeout: e.Flags.timeout, Token: e.Flags.minIndex}
-	cfg.SilenceDir = e.statePath("silent")
+	cfg.SilenceDir, cfg.Dial = e.statePath("silent"), e.Deps.Dial
 	cfg.Logger = slog.New(&waiting{Handler: slog.DiscardHandler, say: e.Say})
 	ca := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
 	switch {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -29,6 +30,8 @@ type Deps struct {
 	CompletionTime time.Duration
 	// Now is what the times in tables are told from. nil: time.Now.
 	Now func() time.Time
+	// Dial connects to a node. nil: TCP. A cluster in virtual time has no sockets.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Commands makes the top-level commands. nil: none.
 	Commands func(*Env) []*cobra.Command
 	// Custodian gives a command the flags for a custodian's identity, and returns what opens it; the key is nil if none was given. nil: no command has them.
