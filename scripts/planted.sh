@@ -5,6 +5,7 @@
 #   ./scripts/planted.sh campaign [FLAG…]   five rules of revocation and audit are removed; the flags go to the campaign of processes
 #   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
 #   ./scripts/planted.sh raft               the guard against two leaders in one term is removed
+#   ./scripts/planted.sh retirement         callers, an alert or a warning are left out, and a caller is invented
 #   ./scripts/planted.sh check              only checks that each fault can still be planted
 #   ./scripts/planted.sh build DIR          only builds the campaign's programs, in DIR
 set -euo pipefail
@@ -58,10 +59,20 @@ break_promises() {
   edit transport/kind/errors.go 's/= "retry_after"/= "retry_in"/'
 }
 
-# build DIR compiles the edited files in place of the checkout's, so that all packages below them come from the build cache.
-build() {
-  local file name
-  remove_rules
+misinform_officers() {
+  edit vault/callers.go \
+    's/^\t\tif v := versions\[id\.of\]; /if planted == "rare-caller-omitted" \&\& time.Since(c.Last) > 90*24*time.Hour { continue }; &/' \
+    's/^\treturn slices\.DeleteFunc\(all, func\(n nodeSummary\)/if planted == "node-omitted" { all = all[:1] }; &/' \
+    's/^\t\t\tversions\[id\.of\] = v$/&; if planted == "caller-invented" { id.of.Version++; v = versions[id.of]; v.Callers = append(v.Callers, c); & }/'
+  edit vault/health/alert/losses.go \
+    's/^\t\tname := Announcing\(l\)$/&; if planted == "alert-omitted" \&\& name == decryptionEnding { return }/'
+  edit cmd/internal/commands/keys/keychange.go \
+    's/^\t+impact\.Say\(e, .*\)$/if planted == "warning-too-late" { defer & } else { & }/'
+}
+
+# overlay has the edited files compiled in place of the checkout's, so that all packages below them come from the build cache.
+overlay() {
+  local file
   for file in $(cd "$work/edited" && find . -name '*.go'); do
     cat >"$work/edited/${file%/*}/planted.go" <<GO
 $(grep -m 1 '^package ' "$file")
@@ -72,6 +83,13 @@ GO
   (cd "$work/edited" && find . -name '*.go' -printf '%P\n') |
     awk -v from="$PWD" -v to="$work/edited" '
       { printf "%s\"%s/%s\": \"%s/%s\"", NR == 1 ? "{\"Replace\": {" : ", ", from, $0, to, $0 } END { print "}}" }' >"$work/overlay.json"
+}
+
+# build DIR
+build() {
+  local name
+  remove_rules
+  overlay
   go build -overlay "$work/overlay.json" -o "$1/conclave" ./cmd/conclave
   for name in "${faults[@]}"; do ln -f "$1/conclave" "$1/$name"; done
 }
@@ -114,6 +132,13 @@ simulate() {
   caught "$1" 'released a result .* against the restriction'
 }
 
+# retire NAME PATTERN runs the three years of retirements.
+retire() {
+  ln "$work/node.test" "$work/$1"
+  fails "$work/$1" -test.run '^TestNobodyLosesAKeyUnannounced$'
+  caught "$1" "$2"
+}
+
 case ${1:-} in
   campaign)
     build "$work"
@@ -129,6 +154,16 @@ case ${1:-} in
     echo "{\"Replace\": {\"$PWD/cluster/rafttransport.go\": \"$work/edited/cluster/rafttransport.go\"}}" >"$work/overlay.json"
     fails go test -vet=off -overlay "$work/overlay.json" -run '^TestATermHasOneLeader$' ./cluster
     caught two-leaders 'two leaders in term'
+    ;;
+  retirement)
+    misinform_officers
+    overlay
+    go test -vet=off -c -overlay "$work/overlay.json" -o "$work/node.test" ./cmd/internal/node
+    retire rare-caller-omitted 'unannounced \('
+    retire node-omitted 'unannounced \('
+    retire alert-omitted 'unannounced \(end of recipient period\)'
+    retire warning-too-late 'unannounced \((deactivate|revoke|destroy)'
+    retire caller-invented 'is named, and never used'
     ;;
   compatibility)
     # These checks read the source, so they need a whole copy. Its path is the same in every run, for the build cache.
@@ -148,8 +183,8 @@ case ${1:-} in
     caught "a removed protobuf field" '^buf breaking: .* BREAK'
     caught "a changed Go constant" '^apidiff: transport/kind BREAKS'
     ;;
-  check) remove_rules; allow_two_leaders; break_promises ;;
+  check) remove_rules; allow_two_leaders; break_promises; misinform_officers ;;
   build) mkdir -p "${2:?name a directory}"; build "$2" ;;
-  *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+  *) sed -n '2,10s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 exit $missed

@@ -77,6 +77,10 @@ part two-leaders "a staged election catches a program that can elect two leaders
   covers='cluster/raft' files='scripts/planted\.sh'
 part_two-leaders() { ./scripts/planted.sh raft; }
 
+part omissions "three simulated years of retirements catch five programs that misinform the officer" \
+  covers='vault/(callers|dependants) vault/health/alert/losses fsm/ending' files='scripts/planted\.sh cmd/internal/node/retirement'
+part_omissions() { ./scripts/planted.sh retirement; }
+
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" \
   package=interop/wallets pages="wallet-clients wallets" install="jq electrum" \
   covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
