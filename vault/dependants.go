@@ -20,6 +20,7 @@ type VersionDependants struct {
 	LastUsed      time.Time // zero: no use is recorded
 	RecordedSince time.Time
 	Gaps          []UseGap
+	Earlier       []EarlierCaller
 
 	HeldBy       dependence.Obstacle
 	Certificates Unexpired
@@ -49,7 +50,7 @@ func unexpiredOf(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]U
 func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord) VersionDependants {
 	d := VersionDependants{
 		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
-		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()),
+		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()), Earlier: earlierCallers(s, k, v.Version, record),
 	}
 	d.LastUsed = d.Last()
 	for _, gap := range record.Gaps {
@@ -103,7 +104,7 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 
 // hideNames leaves when the version was last used, and when the record has gaps.
 func (d *VersionDependants) hideNames() {
-	d.Hidden, d.VersionUse = true, VersionUse{}
+	d.Hidden, d.VersionUse, d.Earlier = true, VersionUse{}, nil
 	for i, gap := range d.Gaps {
 		d.Gaps[i] = UseGap{Gap: gap.Gap}
 	}

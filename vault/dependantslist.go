@@ -144,7 +144,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 					d.Copies[j] = fsm.Copy{Version: copied.Version, Cloud: copied.Cloud, At: copied.At}
 				}
 			}
-			page.Versions, lines = append(page.Versions, d), lines+1+len(d.Callers)+len(d.Gaps)+len(d.Copies)
+			page.Versions, lines = append(page.Versions, d), lines+1+len(d.Callers)+len(d.Earlier)+len(d.Gaps)+len(d.Copies)
 		}
 	}
 	return page, nil

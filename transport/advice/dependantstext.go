@@ -114,12 +114,19 @@ func CallerName(c *vaultpb.VersionCaller) string {
 	return string(fsm.WhoOf(fsm.Actor(c.GetPrincipal())))
 }
 
+func callerLine(c *vaultpb.VersionCaller) string {
+	what := fsm.Action(c.GetAction()).Verb()
+	if c.GetVersion() != 0 {
+		what += fmt.Sprintf(" with version %d", c.GetVersion())
+	}
+	return fmt.Sprintf("%s: %s, %s, last on %s", CallerName(c), what, plain.Count(int(c.GetCount()), "time"), plain.Date(c.GetLast().AsTime()))
+}
+
 func dependantLines(v *vaultpb.VersionDependants) (all []string) {
 	var named *timestamppb.Timestamp
 	for _, c := range v.GetCallers() {
 		named = later(named, c.GetLast())
-		all = append(all, fmt.Sprintf("%s: %s, %s, last on %s",
-			CallerName(c), fsm.Action(c.GetAction()).Verb(), plain.Count(int(c.GetCount()), "time"), plain.Date(c.GetLast().AsTime())))
+		all = append(all, callerLine(c))
 	}
 	switch last := v.GetLastUsedAt().AsTime(); {
 	case v.GetLastUsedAt() == nil:
@@ -130,6 +137,9 @@ func dependantLines(v *vaultpb.VersionDependants) (all []string) {
 			plain.Count(int(v.GetOtherUses()), "use"), v.GetKey(), v.GetVersion()))
 	case last.Sub(named.AsTime()) > time.Minute: // the ledger and the log read the clock at different moments
 		all = append(all, "a caller who is missing from the record, last on "+plain.Date(last))
+	}
+	for _, c := range v.GetEarlierCallers() {
+		all = append(all, callerLine(c)+"; a call that names no version gets this one")
 	}
 	if v.GetHeldBy() != "" {
 		all = append(all, obstacleText(v.GetHeldBy()))

@@ -35,6 +35,10 @@ func dependantsToPB(d vault.VersionDependants) *vaultpb.VersionDependants {
 		Copies: each(d.Copies, copyToPB), Ends: each(d.Ends, versionEndToPB), NeedsOverride: d.Protected,
 		Obstacles: each(d.Obstacles, func(o dependence.Obstacle) string { return string(o) }),
 	}
+	for _, c := range d.Earlier {
+		earlier := versionCallerToPB(c.Caller)
+		earlier.Version, pb.EarlierCallers = uint32(c.Version), append(pb.EarlierCallers, earlier)
+	}
 	for i, c := range d.Copies {
 		if c.Recipient == [32]byte{} {
 			pb.Copies[i].RecipientSha256 = ""

@@ -15,7 +15,7 @@ func TestAFormShowsTheDependantsOfItsVersion(t *testing.T) {
 	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
 	v := loggedIn(t, c, c.AdminCertificate)
 	v.get("change?name=k&do=deactivate&version=1").says("ada: sign, 1 time", "offline verifiers")
-	v.get("change?name=k&do=deactivate&version=2").says("no recorded use since", "!ada: sign")
+	v.get("change?name=k&do=deactivate&version=2").says("ada: sign with version 1", "!ada: sign,")
 	v.get("change?name=k&do=suspend").says("Show what depends on it", "!ada: sign")
 	v.get("change?name=k&do=suspend&dependants=show").says("ada: sign")
 }
