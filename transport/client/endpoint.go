@@ -61,7 +61,9 @@ type fault struct {
 func newEndpoint(address string, by *caller) (*endpoint, error) {
 	e := &endpoint{address: address, connect: by.Dial}
 	if e.connect == nil {
-		e.connect = func(ctx context.Context, to string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", to) }
+		e.connect = func(ctx context.Context, to string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", to)
+		}
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(&watchedCredentials{by.tls, e}),
