@@ -102,7 +102,7 @@ func TestAnApproverSeesTheDependantsOfTheRequestsKeyOnly(t *testing.T) {
 		_, err = admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "a", Version: 1, Action: action, Reason: "old"})
 	}
 	id := kind.Metadata(err)[kind.MetaRequest]
-	for who, want := range map[*client.Client]string{admin: "kim: sign", pat: "names you may not see"} {
+	for who, want := range map[*client.Client]string{admin: "kim: sign", pat: "names with: conclave key dependants a --version 1"} {
 		reply, err := who.GetRequest(t.Context(), &vaultpb.GetRequestRequest{Id: id})
 		must(t, err)
 		brief, err := approval.Read(reply.GetRequest(), time.Now())

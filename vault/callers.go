@@ -69,7 +69,7 @@ func (g UseGap) Reason() string {
 	}
 	switch g.Cause {
 	case usage.GapUnreachable:
-		return cmp.Or(g.Err, control.ErrUnavailable).Error()
+		return whyUnanswered(cmp.Or(g.Err, control.ErrUnavailable)).Error()
 	case usage.GapRemoved:
 		return "it left the cluster on " + to + ", and its usage log is only on its own disk"
 	case usage.GapRestored:
@@ -90,6 +90,14 @@ func (g UseGap) Reason() string {
 		return "its usage summary is full, and has dropped versions that were last used " + during + "; raise usage_log.max_mib"
 	}
 	return fmt.Sprintf("uses %s may be missing (%s)", during, g.Cause)
+}
+
+// unanswered is the gap in an answer that lists only nodes. A node that a restore removed therefore names the restore.
+func (g UseGap) unanswered(restored fsm.Time) Unanswered {
+	if g.Cause == usage.GapRemoved && g.To.Equal(restored.Time()) {
+		return Unanswered{g.Node, errors.New("the cluster was restored or recovered: " + g.Reason())}
+	}
+	return Unanswered{g.Node, errors.New(g.Reason())}
 }
 
 // Callers asks all nodes who has used the versions of some keys. It leaves out the callers and gaps that ended before since.

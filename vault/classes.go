@@ -23,7 +23,7 @@ type Class struct {
 func classIn(s *fsm.State, name string) (Class, error) {
 	c, found := s.Classes().Get(name)
 	if !found {
-		return Class{}, fmt.Errorf("%w: there is no class %q", guard.ErrNotFound, name)
+		return Class{}, &control.NoClassError{Name: name}
 	}
 	return Class{Class: c, Keys: keysOf(s, name)}, nil
 }

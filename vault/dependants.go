@@ -6,7 +6,9 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // VersionDependants is what depends on one version of a key. Stored ciphertexts and offline verifiers cannot be seen.
@@ -74,6 +76,30 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 		d.Copies = []fsm.Copy{{Version: v.Version, At: v.Dates.ExportedAt}}
 	}
 	return d
+}
+
+// addAskers adds the callers who were refused a protected version during its waiting period. Their names come from the records of
+// misuse. If the reader may not see the latest one, or it was acknowledged, the ledger still has its time.
+func (d *VersionDependants) addAskers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
+	told, _ := s.Ledger().Record(k.ID).Version(d.Version)
+	if told.LastAsked.IsZero() {
+		return
+	}
+	var (
+		askers []Caller
+		named  fsm.Time
+	)
+	if !d.Hidden {
+		for _, m := range misuse.Tried(s, reader, k.Name, d.Version) {
+			tally := usage.Tally{Count: m.Count, First: m.First.Time(), Last: m.Last.Time()}
+			askers, named = append(askers, Caller{Who: m.Who, Action: dependence.Asked, Tally: tally}), max(named, m.Last)
+		}
+	}
+	if told.LastAsked.After(named.Add(dependence.LedgerSkew)) {
+		askers = append(askers, Caller{Action: dependence.Asked, Tally: usage.Tally{Last: told.LastAsked.Time()}})
+	}
+	d.Callers = slices.Concat(askers, d.Callers)
+	slices.SortStableFunc(d.Callers, func(a, b Caller) int { return b.Last.Compare(a.Last) })
 }
 
 // reaches reports whether a gap may hide uses since a time. One that still lasts does, whatever the nodes' clocks say.

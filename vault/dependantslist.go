@@ -139,6 +139,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			} else {
 				d.hideNames()
 			}
+			d.addAskers(s, c, k)
 			for j, copied := range d.Copies {
 				if !may(fsm.ReadKey) { // an approver
 					d.Copies[j] = fsm.Copy{Version: copied.Version, Cloud: copied.Cloud, At: copied.At}

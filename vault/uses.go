@@ -135,11 +135,19 @@ func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (
 func formerNodes(s *fsm.State, f UseFilter) (left []Unanswered) {
 	for _, n := range s.Cluster().Former {
 		if (f.Node == "" || f.Node == n.ID) && n.LeftAt.Time().After(f.Since) {
-			gap := UseGap{Gap: usage.Gap{Cause: usage.GapRemoved, To: n.LeftAt.Time()}}
-			left = append(left, Unanswered{n.ID, errors.New(gap.Reason())})
+			gap := UseGap{Node: n.ID, Gap: usage.Gap{Cause: usage.GapRemoved, To: n.LeftAt.Time()}}
+			left = append(left, gap.unanswered(s.Cluster().Unaccounted))
 		}
 	}
 	return left
+}
+
+// whyUnanswered replaces the error of a question that got no reply, whose advice is meant for changes.
+func whyUnanswered(err error) error {
+	if errors.Is(err, control.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded) {
+		return errors.New("it did not answer")
+	}
+	return err
 }
 
 var errPassedOver = fmt.Errorf("%w: it did not answer for an earlier page; list again from the beginning", control.ErrUnavailable)
@@ -200,7 +208,7 @@ func mergeUses(logs []stretch, limit int) UsePage {
 			err = fmt.Errorf("its latest %d are not recorded, because its usage log or its disk is full", l.Missing)
 		}
 		if err != nil {
-			out.Unanswered = append(out.Unanswered, Unanswered{l.node, err})
+			out.Unanswered = append(out.Unanswered, Unanswered{l.node, whyUnanswered(err)})
 		}
 		cursors[i] = string(l.node) + ":" + strconv.FormatUint(at, 10)
 		if l.End != 0 {

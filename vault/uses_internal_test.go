@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/control"
 )
 
 // TestALogThatHasStoppedHidesNoOther: the uses of the others come, page by page, and each page says what is missing.
@@ -29,5 +31,22 @@ func TestALogThatHasStoppedHidesNoOther(t *testing.T) {
 		if page = mergeUses([]stretch{stopped, other}, 10); page.Next != "" || len(page.Uses) != want+1 {
 			t.Errorf("%s, all at once: %+v", name, page)
 		}
+	}
+}
+
+func TestMissingUsesNameTheirCause(t *testing.T) {
+	restored := time.Unix(1_800_000_000, 0)
+	for want, g := range map[string]UseGap{
+		"the cluster was restored": {Gap: usage.Gap{Cause: usage.GapRemoved, To: restored}},
+		"it left the cluster":      {Gap: usage.Gap{Cause: usage.GapRemoved, To: restored.Add(time.Hour)}},
+		"it did not answer":        {Gap: usage.Gap{Cause: usage.GapUnreachable}, Err: control.ErrOutcomeUnknown},
+	} {
+		if got := g.unanswered(fsm.TimeOf(restored)).Err.Error(); !strings.HasPrefix(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	page := mergeUses([]stretch{{node: "n1", err: control.ErrOutcomeUnknown}}, 1)
+	if got := page.Unanswered[0].Err.Error(); got != "it did not answer" {
+		t.Errorf("a list says %q", got)
 	}
 }

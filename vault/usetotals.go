@@ -34,7 +34,7 @@ func (u *Uses) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (node
 			return nil, nil, nil
 		}
 		if g.Node != "" { // a restore also shows as the nodes that it removed
-			missing = append(missing, Unanswered{g.Node, errors.New(g.Reason())})
+			missing = append(missing, g.unanswered(s.Cluster().Unaccounted))
 		}
 	}
 	return nodes, missing, nil

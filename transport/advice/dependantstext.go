@@ -60,6 +60,9 @@ func (d Dependants) Gaps() []Finding {
 			if g.GetNode() != "" {
 				line = "node " + g.GetNode() + ": " + line
 			}
+			if g.GetBrief() {
+				line += "; a gap of a few seconds does not prevent a retirement"
+			}
 			if f.Warns = f.Warns || !g.GetBrief(); !seen[line] {
 				seen[line], f.Details = true, append(f.Details, quote.Line(line))
 			}
@@ -122,20 +125,42 @@ func callerLine(c *vaultpb.VersionCaller) string {
 	return fmt.Sprintf("%s: %s, %s, last on %s", CallerName(c), what, plain.Count(int(c.GetCount()), "time"), plain.Date(c.GetLast().AsTime()))
 }
 
+func refusedCaller(c *vaultpb.VersionCaller) bool {
+	return fsm.Action(c.GetAction()) == dependence.Asked
+}
+
+func askerLine(v *vaultpb.VersionDependants, c *vaultpb.VersionCaller) string {
+	what := " asked for it while it was scheduled for destruction, last on " + plain.Date(c.GetLast().AsTime())
+	if c.GetPrincipal() == "" {
+		return "a caller" + what + whoSeesNames + "conclave usage list --key " + v.GetKey()
+	}
+	return CallerName(c) + what
+}
+
+const whoSeesNames = "; an administrator or an auditor sees names with: "
+
+// UsedAfter reports whether a last use that the ledger has is a later one than that in a usage log.
+func UsedAfter(ledger, logged time.Time) bool { return ledger.Sub(logged) > dependence.LedgerSkew }
+
 func dependantLines(v *vaultpb.VersionDependants) (all []string) {
 	var named *timestamppb.Timestamp
 	for _, c := range v.GetCallers() {
+		if refusedCaller(c) {
+			all = append(all, askerLine(v, c))
+			continue
+		}
 		named = later(named, c.GetLast())
 		all = append(all, callerLine(c))
 	}
 	switch last := v.GetLastUsedAt().AsTime(); {
 	case v.GetLastUsedAt() == nil:
 	case v.GetCallersHidden():
-		all = append(all, "callers whose names you may not see, last on "+plain.Date(last))
+		all = append(all, "callers whose names you may not see, last on "+plain.Date(last)+whoSeesNames+
+			fmt.Sprintf("conclave key dependants %s --version %d", v.GetKey(), v.GetVersion()))
 	case v.GetOtherUses() > 0:
 		all = append(all, fmt.Sprintf("%s by further callers: conclave usage list --key %s --version %d",
 			plain.Count(int(v.GetOtherUses()), "use"), v.GetKey(), v.GetVersion()))
-	case last.Sub(named.AsTime()) > time.Minute: // the ledger and the log read the clock at different moments
+	case UsedAfter(last, named.AsTime()):
 		all = append(all, "a caller who is missing from the record, last on "+plain.Date(last))
 	}
 	for _, c := range v.GetEarlierCallers() {
@@ -179,7 +204,7 @@ func obstacleText(name string) string { return cmp.Or(obstacleTexts[dependence.O
 func Verdict(v *vaultpb.VersionDependants, since time.Time) string {
 	var all, names []string
 	for _, c := range v.GetCallers() {
-		if name := CallerName(c); c.GetLast().AsTime().After(since) && !slices.Contains(names, name) {
+		if name := CallerName(c); !refusedCaller(c) && c.GetLast().AsTime().After(since) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

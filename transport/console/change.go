@@ -47,6 +47,7 @@ const anyReason = "to be given"
 // offer is a change, and what the cluster would answer now.
 type offer struct {
 	keyChange
+	Only    uint32 // the version that it is offered for; 0: the whole key
 	Refused string
 	InUse   string // why a destruction needs the override; the other fields then assume it
 	Factor  bool   // it is refused for want of a second one
@@ -72,6 +73,23 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		o.Needs = append(o.Needs, "approval by "+needs.Quota())
 	}
 	return o, err
+}
+
+// offerFor checks a change of the whole key. If the key cannot be destroyed as a whole, it offers the oldest version that can be.
+// The form lets the visitor choose another.
+func (v *visit) offerFor(c keyChange, k *vaultpb.Key) (offer, error) {
+	req := &vaultpb.ChangeKeyRequest{Name: k.GetName(), Action: c.action, Reason: anyReason}
+	whole, err := v.check(c, k, req)
+	i := slices.IndexFunc(k.GetVersions(), func(kv *vaultpb.KeyVersion) bool {
+		return fsm.StateNamed(kv.GetState()).Accepts(fsm.ActionDestroy) || advice.AwaitsOfficer(kv.GetState(), kv.GetDestroyAt() != nil)
+	})
+	if err != nil || c.action != vaultpb.KeyAction_KEY_ACTION_DESTROY || whole.Refused == "" || whole.Factor || i < 0 {
+		return whole, err
+	}
+	req.Version = k.GetVersions()[i].GetVersion()
+	one, err := v.check(c, k, req)
+	one.Only = req.GetVersion()
+	return one, err
 }
 
 // checkRotation cannot try one: that would take an HSM's new key.

@@ -138,7 +138,7 @@ func keyPage(v *visit) error {
 		view.Uses = append(view.Uses, u)
 	}
 	for _, c := range changes {
-		o, err := v.check(c, view.Key, &vaultpb.ChangeKeyRequest{Name: name, Action: c.action, Reason: anyReason})
+		o, err := v.offerFor(c, view.Key)
 		if err != nil {
 			return err
 		}

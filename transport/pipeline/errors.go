@@ -117,6 +117,8 @@ func (d *door) explain(err error) error {
 		meta[kind.MetaTry] = "conclave why ACTION KEY, or ask an administrator: grants and the users label decide who may use a key"
 	case errors.Is(err, control.ErrNotEnrolled):
 		meta[kind.MetaTry] = "another node: --addr HOST:PORT, or CONCLAVE_ADDR"
+	case errors.As(err, new(*control.NoClassError)):
+		meta[kind.MetaTry] = "conclave class list"
 	case errors.Is(err, policy.ErrRole):
 		meta[kind.MetaTry] = "ask an administrator"
 	}

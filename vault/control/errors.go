@@ -127,3 +127,11 @@ func (f *fault) toError() error {
 	}
 	return fmt.Errorf("another node failed: %s", f.Message)
 }
+
+// NoClassError is guard.ErrNotFound for a class. A request may name both a key and a class.
+type NoClassError struct{ Name string }
+
+func (e *NoClassError) Error() string {
+	return fmt.Sprintf("%v: there is no class %q", e.Unwrap(), e.Name)
+}
+func (*NoClassError) Unwrap() error { return guard.ErrNotFound }

@@ -53,7 +53,7 @@ func KeyState(o Object) any {
 	}{{"compromised", []string{"compromised"}}, {"to destroy", []string{"destroy-scheduled", "destroying"}}} {
 		var those []any
 		for _, v := range objects(versions) {
-			if is, _ := v.Get("state").(string); slices.Contains(concern.states, is) {
+			if is, _ := v.Get("state").(string); slices.Contains(concern.states, is) && !awaitsOfficer(v) {
 				those = append(those, v.Get("version"))
 			}
 		}
@@ -61,7 +61,20 @@ func KeyState(o Object) any {
 			all = append(all, Look{}.Cell(those)+" "+concern.words)
 		}
 	}
+	var held []any // any: as Cell takes lists
+	for _, v := range objects(versions) {
+		if awaitsOfficer(v) {
+			held = append(held, v.Get("version"))
+		}
+	}
+	if held != nil {
+		all = append(all, "destruction of "+Look{}.Cell(held)+" held")
+	}
 	return strings.Join(all, ", ")
+}
+
+func awaitsOfficer(version Object) bool {
+	return advice.AwaitsOfficer(TextOf(version.Get("state")), version.Get("destroy_at") != nil)
 }
 
 // Stopped is the state of a key or a wallet, followed by whatever else stops it. "active" is left out if anything does. No other state is
@@ -136,6 +149,9 @@ func foreignOrigin(o Object) any {
 
 // NextDate is what happens to a version by itself, and when.
 func NextDate(o Object) any {
+	if awaitsOfficer(o) {
+		return "waits for an officer"
+	}
 	for _, date := range [][2]string{{"destroyed", "destroy_at"}, {"active", "activate_at"}, {"deactivated", "originator_period_ends_at"}} {
 		if v := o.Get(date[1]); v != nil {
 			return Phrase{date[0], v}

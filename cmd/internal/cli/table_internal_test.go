@@ -100,6 +100,8 @@ func TestAHoldHidesNoState(t *testing.T) {
 		"locked down, held":           {State: "active", Lockdown: "a leak", Held: true},
 		"suspended, held, limit held": {State: "suspended", Held: true, Budget: &vaultpb.KeyBudget{Held: true}},
 		"destroyed":                   {State: "destroyed", Held: true},
+
+		"active, destruction of 1 held": {State: "active", Versions: []*vaultpb.KeyVersion{{Version: 1, State: "destroy-scheduled"}}},
 	} {
 		if got := KeyState(Message(k.ProtoReflect())); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -40,6 +40,17 @@ func (m *Monitor) Open(ctx context.Context, c policy.Principal, index uint64) (a
 	return all
 }
 
+// Tried lists the open records of attempts on a version that was scheduled for destruction, as far as a caller may see them.
+// A decoy has the same ones as any other key.
+func Tried(s *fsm.State, c policy.Principal, key fsm.KeyName, version fsm.Version) (all []*fsm.Misuse) {
+	for record := range s.Misuses().Open(fsm.DestructionTried) {
+		if record.Key == key && record.Version == version && sees(s, c, record) {
+			all = append(all, record)
+		}
+	}
+	return all
+}
+
 // Tally is what the metrics say of the open records of one severity.
 type Tally struct {
 	Open   int

@@ -1,7 +1,17 @@
 // Package dependence names the reasons why a key version may still be needed. Nodes and clients share these names.
 package dependence
 
-import "github.com/conclave-vault/conclave/fsm"
+import (
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// LedgerSkew is how much later than other records the ledger may date the same call, because they read the clock at different moments.
+const LedgerSkew = time.Minute
+
+// Asked is the action of a caller who was refused a protected version while it was scheduled for destruction. It is no use.
+const Asked = fsm.Action(fsm.InUseAsked)
 
 // Obstacle is a reason not to retire a version without looking at it. The API shows the values.
 type Obstacle string

@@ -57,6 +57,9 @@ func because(name string) func(cli.Object) any {
 // given names who may use a key from an event on.
 var given = regexp.MustCompile(`(^| )users=[^ ]+`)
 
+// overridden marks a destruction that was ordered against the protection of a class.
+const overridden = "override=in-use"
+
 // outcome of an event: the new state, that a restriction is in force, or who was given a key; of others what there is to tell.
 func outcome(o cli.Object) any {
 	detail := cli.TextOf(o.Get("detail"))
@@ -68,6 +71,9 @@ func outcome(o cli.Object) any {
 		return recipient + " " + form
 	}
 	if change := cli.TextOf(because("to")(o)); change != "" {
+		if o.Get("action") == "key.destroy" && slices.Contains(strings.Fields(detail), overridden) {
+			return overridden + " " + change // first, because a terminal may cut the reason
+		}
 		return change + given.FindString(detail)
 	}
 	return shortened(detail)

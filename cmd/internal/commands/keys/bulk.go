@@ -116,6 +116,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				return cli.BadArgument(path+" exists already, so this job may have begun", "conclave bulk continue "+path+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
+			classOf := map[string]string{}
 			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
 				if action == "resume" && !cli.NamesExactly(k, query.GetLabels()) {
@@ -131,7 +132,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				if action == "suspend" {
 					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
 				}
-				plan = append(plan, o)
+				plan, classOf[k.GetName()] = append(plan, o), k.GetClass()
 			})
 			if err == nil && len(plan) > 0 && len(unmatched) > 0 {
 				e.Say("warning: NOTHING REACHED in class %s: none of its keys match", strings.Join(unmatched, ", "))
@@ -144,7 +145,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), slices.Concat(unmatched, query.GetLabels(), []string{strings.TrimSuffix(query.GetPrefix(), "/")})...)
 				return kind.New(kind.NotFound, "no key matches, so nothing was done", nil)
 			case action == "retire":
-				err = todo.planRetirement(cmd.Context(), e, c, query, plan)
+				err = todo.planRetirement(cmd.Context(), e, c, query, plan, classOf)
 			case action == "set-class":
 				err = todo.planMoves(cmd.Context(), &b, c, query, plan)
 			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -33,32 +35,53 @@ func (j job) retirement(v *vaultpb.VersionDependants) (all []vaultpb.KeyAction) 
 }
 
 // idle returns those of a key's old versions that the job retires, and says why the others stay.
-func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool) (idle []*vaultpb.VersionDependants, detail string) {
-	var parts []string
+func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool) (idle []*vaultpb.VersionDependants, staying []string) {
 	for _, v := range old {
 		switch {
 		case len(j.retirement(v)) == 0:
 		case len(v.GetObstacles()) > 0:
-			parts = append(parts, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), advice.Verdict(v, time.Now().Add(-j.IdleFor))))
+			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), advice.Verdict(v, time.Now().Add(-j.IdleFor))))
 		case j.Destroy && v.GetNeedsOverride():
-			parts = append(parts, fmt.Sprintf("version %d stays (its class protects it as in use)", v.GetVersion()))
+			staying = append(staying, fmt.Sprintf("version %d stays (its class protects it as in use)", v.GetVersion()))
 		case !confirmed(v.GetVersion()):
-			parts = append(parts, fmt.Sprintf("version %d stays (it was not idle when the job began)", v.GetVersion()))
+			staying = append(staying, fmt.Sprintf("version %d stays (it was not idle when the job began)", v.GetVersion()))
 		default:
-			parts, idle = slices.Insert(parts, len(idle), fmt.Sprintf("version %d", v.GetVersion())), append(idle, v)
+			idle = append(idle, v)
 		}
 	}
 	const maxStaying = 10 // keeps a line of the results file short
-	if more := len(parts) - len(idle) - maxStaying; more > 0 {
-		parts = append(parts[:len(parts)-more], fmt.Sprintf("%d more stay (conclave key dependants --old)", more))
-	} else if len(parts) == 0 {
-		return nil, "it has no old version to retire"
+	if more := len(staying) - maxStaying; more > 0 {
+		staying = append(staying[:len(staying)-more], fmt.Sprintf("%d more stay (conclave key dependants --old)", more))
 	}
-	return idle, strings.Join(parts, ", ")
+	return idle, staying
+}
+
+// retirementDetail says what becomes of the idle versions, and then why the others stay.
+func retirementDetail(idle []*vaultpb.VersionDependants, outcome string, staying []string) string {
+	var names []string
+	for _, v := range idle {
+		names = append(names, fmt.Sprintf("version %d", v.GetVersion()))
+	}
+	if len(names) > 0 {
+		staying = slices.Insert(staying, 0, strings.Join(names, ", ")+" "+outcome)
+	}
+	return cmp.Or(strings.Join(staying, "; "), "it has no old version to retire")
 }
 
 // planRetirement chooses the versions, and names those who used them before the idle time. plan has one line for each key of the job.
-func (j job) planRetirement(ctx context.Context, e *cli.Env, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult) error {
+func (j job) planRetirement(
+	ctx context.Context, e *cli.Env, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
+) error {
+	classes, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
+	if err != nil {
+		return err
+	}
+	outcomes := map[string]string{}
+	for _, class := range classes.GetItems() {
+		if outcomes[class.GetName()] = "would be deactivated"; j.Destroy {
+			outcomes[class.GetName()] = "would be destroyed after " + plain.Duration(class.GetMinDestroyWait().AsDuration())
+		}
+	}
 	answer := advice.ListDependants(ctx, c, selecting(j.oldVersions(""), filter))
 	if answer.Err != nil {
 		return answer.Err
@@ -69,8 +92,8 @@ func (j job) planRetirement(ctx context.Context, e *cli.Env, c *client.Client, f
 	}
 	var retired advice.Dependants
 	for i, k := range j.Keys {
-		idle, detail := j.idle(old[k.Name], func(uint32) bool { return true })
-		if plan[i].Detail = detail; len(idle) == 0 {
+		idle, staying := j.idle(old[k.Name], func(uint32) bool { return true })
+		if plan[i].Detail = retirementDetail(idle, outcomes[classOf[k.Name]], staying); len(idle) == 0 {
 			plan[i].Result = resultWouldSkip
 		}
 		for _, v := range idle {
@@ -87,17 +110,28 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 	if answer.Err != nil {
 		return "", "", answer.Err
 	}
-	idle, detail := j.idle(answer.Items, func(v uint32) bool { return slices.Contains(chosen.Versions, v) })
+	idle, staying := j.idle(answer.Items, func(v uint32) bool { return slices.Contains(chosen.Versions, v) })
 	if len(idle) == 0 {
-		return resultSkipped, detail, awaitForce(ctx, c, k)
+		return resultSkipped, retirementDetail(nil, "", staying), awaitForce(ctx, c, k)
 	}
 	for _, v := range idle {
 		for _, action := range j.retirement(v) {
 			req := &vaultpb.ChangeKeyRequest{Name: chosen.Name, Version: v.GetVersion(), Action: action, Reason: j.Reason}
-			if _, err := c.ChangeKey(ctx, req); err != nil {
+			reply, err := c.ChangeKey(ctx, req)
+			if err != nil {
 				return "", "", fmt.Errorf("version %d: %w", v.GetVersion(), err)
 			}
+			k = reply.GetKey()
 		}
 	}
-	return resultDone, detail, nil
+	outcome := "deactivated"
+	if j.Destroy {
+		outcome = "scheduled for destruction"
+	}
+	for _, v := range k.GetVersions() {
+		if v.GetVersion() == idle[0].GetVersion() && v.GetDestroyAt() != nil { // the others follow within moments
+			outcome = "will be destroyed on " + plain.Date(v.GetDestroyAt().AsTime())
+		}
+	}
+	return resultDone, retirementDetail(idle, outcome, staying), nil
 }

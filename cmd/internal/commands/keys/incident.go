@@ -281,8 +281,13 @@ func (in *response) survey(ctx context.Context, back impact.Trial) cli.Object {
 	if at := uses.GetCountedSince(); at != nil {
 		record = record.With("uses_counted_since", at.AsTime())
 		in.env.Say("the counts include these callers' uses since %s; conclave usage list shows single uses", cli.FormatDate(at.AsTime()))
-	} else if err == nil && len(uses.GetItems()) == 0 && !in.env.Structured() {
-		_ = in.env.WriteText("No recorded use since " + cli.FormatDate(query.GetSince().AsTime()) + ".\n\n") // as in part
+	}
+	text, unlisted := coverage(in.key, query, uses)
+	if err == nil && text != "" && !in.env.Structured() {
+		_ = in.env.WriteText(text + "\n\n") // as in part
+	}
+	if !unlisted.IsZero() {
+		record = record.With("unlisted_use_at", unlisted)
 	}
 	if len(uses.GetUnanswered()) > 0 { // people keep the record, but not the warnings
 		record = record.With("uses_missing", cli.Message(uses.ProtoReflect()).Get("unanswered"))
@@ -290,4 +295,28 @@ func (in *response) survey(ctx context.Context, back impact.Trial) cli.Object {
 	holders, err := in.analyst.Holders(ctx, in.key)
 	part("can", "who can "+incident.MainAction(in.key), impact.HolderTable, holders, err)
 	return record
+}
+
+// coverage says what a list of uses does not show by itself. Where nodes are missing, the key's replicated last use may be later than
+// any in the list, and is returned too. It asks no node, because a report of compromise may be waiting.
+func coverage(k *vaultpb.Key, q *vaultpb.ReplayUsesRequest, uses *vaultpb.ReplayUsesReply) (text string, unlisted time.Time) {
+	complete := len(uses.GetUnanswered()) == 0
+	for _, v := range k.GetVersions() {
+		last := v.GetLastUsedAt().AsTime()
+		wanted := v.GetLastUsedAt() != nil && last.After(q.GetSince().AsTime()) && (q.GetVersion() == 0 || q.GetVersion() == v.GetVersion())
+		listed := slices.ContainsFunc(uses.GetItems(), func(u *vaultpb.UseSum) bool { return !advice.UsedAfter(last, u.GetLast().AsTime()) })
+		if !complete && wanted && !listed && last.After(unlisted) {
+			unlisted = last
+		}
+	}
+	switch {
+	case !unlisted.IsZero():
+		text = "A caller who is missing from the record used it on " + cli.FormatDate(unlisted) + "."
+	case len(uses.GetItems()) > 0:
+	case complete:
+		text = "No recorded use since " + cli.FormatDate(q.GetSince().AsTime()) + "."
+	default:
+		text = "The record of this period is incomplete, so it may have been used."
+	}
+	return text, unlisted
 }

@@ -84,6 +84,9 @@ func keyGet(e *cli.Env) *cobra.Command {
 	c := keyArg(e, "show", "Show a key and its versions", func(cmd *cobra.Command, c *client.Client, name string) error {
 		reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name, Twins: true})
 		warnOfTwins(e, reply)
+		for _, held := range advice.HeldDestructions(reply.GetKey()) {
+			e.Say("%s", held)
+		}
 		return e.Show(reply, err)
 	})
 	c.Long = c.Short + ". For a wallet's limits and pending transfers, use conclave wallet show. " +

@@ -1,0 +1,30 @@
+package advice
+
+import (
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// AwaitsOfficer reports whether a version's destruction has lost its date, so that nothing happens until somebody decides.
+func AwaitsOfficer(state string, dated bool) bool {
+	return fsm.StateNamed(state) == fsm.StateDestroyScheduled && !dated
+}
+
+// HeldDestructions says, for each version that awaits an officer, why it does and what they can do.
+func HeldDestructions(k *vaultpb.Key) (all []string) {
+	for _, v := range k.GetVersions() {
+		if !AwaitsOfficer(v.GetState(), v.GetDestroyAt() != nil) {
+			continue
+		}
+		target := fmt.Sprintf("%s --version %d", k.GetName(), v.GetVersion())
+		why, override := "a restore or a recovery removed its date", ""
+		if v.GetDestructionHeldFor() != "" {
+			why, override = "it is in use (conclave key dependants "+target+")", " --override-in-use --reason WHY"
+		}
+		all = append(all, fmt.Sprintf("the destruction of version %d waits, because %s; cancel it (conclave key cancel-destroy %s), "+
+			"or start a new waiting period (conclave key destroy %[3]s%s)", v.GetVersion(), why, target, override))
+	}
+	return all
+}
