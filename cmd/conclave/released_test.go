@@ -22,7 +22,11 @@ var corpusAddrs = []string{"127.0.0.1:27443", "127.0.0.1:27444"}
 // Certificates in a corpus expire, so the tests use none of its clients. Its custodians appoint a new administrator.
 func TestWhatAReleaseStoredOpens(t *testing.T) {
 	reserveCorpusAddrs(t)
-	for _, release := range releases.Upgradable() {
+	all := releases.Upgradable()
+	if testing.Short() { // or every release would lengthen the quick run
+		all = all[len(all)-1:]
+	}
+	for _, release := range all {
 		for name, test := range map[string]func(*shell, releases.Release){
 			"logs": logsVerify, "custodian files": custodianFilesOpen, "data directory": dataDirectoryServes, "backup": backupRestores,
 		} {

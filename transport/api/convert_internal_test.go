@@ -66,7 +66,8 @@ func conversions() map[string]conversion {
 		"key": {key, func() proto.Message {
 			pb := keyToPB(*key)
 			addObject(pb, key, 0)
-			pb.Decoy = true // the handlers set it, for overseers only
+			pb.Decoy = true                                    // the handlers set it, for overseers only
+			pb.SkippedControls = []*vaultpb.SkippedControl{{}} // and these, from the class
 			if pb.Object != nil {
 				pb.Object.State = "" // which follows from the versions too
 			}
@@ -80,7 +81,8 @@ func conversions() map[string]conversion {
 		"version": {version, usedVersion, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
+			"destruction_held_for": {"Held"},
+			"exported_at":          {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
 				"Tainted":      "only the state machine looks at it",
@@ -374,11 +376,11 @@ func TestChangeFromPB(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
 	r := &vaultpb.ChangeKeyRequest{
 		RequestId: "id", Name: "a/b", Version: 7, Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "lost laptop",
-		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true,
+		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true, OverrideInUse: true,
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := fsm.ChangeKey{Name: "a/b", Version: 7, Action: fsm.ActionCompromise, Reason: "lost laptop", OccurredAt: fsm.TimeOf(at), After: 36 * time.Hour}
-	want.RefuseSignatures = true
+	want.RefuseSignatures, want.OverrideInUse = true, true
 	if diff := cmp.Diff(want, changeFromPB(r)); diff != "" {
 		t.Error(diff)
 	}
