@@ -25,7 +25,7 @@ func newProtecting(t *testing.T, nodes ...fsm.NodeID) watched {
 
 func TestAFollowersUseOfAMomentAgoNeedsTheOverride(t *testing.T) {
 	w := newProtecting(t, "n1", "n2")
-	_, err := w.c.Node("n2").Vault.Crypto.MAC(t.Context(), w.c.Admin, "k", 0, []byte("m"))
+	_, err := w.c.Node("n2").Crypto.MAC(t.Context(), w.c.Admin, "k", 0, []byte("m"))
 	must(t, err)
 	w.change("k", 2, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
 	err = last(w.admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "k", Action: destroys}))
@@ -43,7 +43,7 @@ func TestOnlyARightfulCallForThatVersionHoldsItsDestruction(t *testing.T) {
 		if version == 1 && err == nil {
 			t.Error("the version is usable")
 		}
-		must(t, w.c.Node("n1").Vault.Misuse.ReportAsked(ctx))
+		must(t, w.c.Node("n1").Misuse.ReportAsked(ctx))
 		reply, err := w.admin.GetKey(ctx, &vaultpb.GetKeyRequest{Name: "k"})
 		must(t, err)
 		if v := reply.GetKey().GetVersions()[0]; v.GetDestructionHeldFor() != wantHeldFor || (v.GetDestroyAt() == nil) != (wantHeldFor != "") {

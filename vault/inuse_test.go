@@ -30,7 +30,7 @@ func TestAProtectedDestructionWaitsForEveryNodesReport(t *testing.T) {
 			Name: "kept", Lease: fsm.LeaseLeased, UsageLog: fsm.UsageBuffered, MinDestroyWait: day, ProtectInUse: day,
 		}})
 		for _, name := range []fsm.KeyName{"wanted", "idle"} {
-			_, _, err := leader.Vault.Keys.Create(t.Context(), c.Admin, vaulttest.Request(),
+			_, _, err := leader.Keys.Create(t.Context(), c.Admin, vaulttest.Request(),
 				vault.NewKey{Name: name, Algorithm: "aes-256-gcm", Class: "kept"})
 			if err != nil {
 				t.Fatal(err)
@@ -41,7 +41,7 @@ func TestAProtectedDestructionWaitsForEveryNodesReport(t *testing.T) {
 		version := func(name fsm.KeyName) fsm.KeyVersion { return leader.Replica.State().KeyRecord(name).PrimaryVersion() }
 		skipped.Store(int64(day - time.Second))
 		c.Down("n3")
-		c.Node("n3").Vault.Misuse.Observe(misuse.Call{Caller: c.Admin, Action: fsm.OpDecrypt, Key: "wanted", Err: guard.ErrKeyState})
+		c.Node("n3").Misuse.Observe(misuse.Call{Caller: c.Admin, Action: fsm.OpDecrypt, Key: "wanted", Err: guard.ErrKeyState})
 		time.Sleep(time.Minute)
 		if v := version("wanted"); v.State != fsm.StateDestroyScheduled || v.Held != nil {
 			t.Fatalf("while n3 is cut off, it is %s, held: %v", v.State, v.Held)

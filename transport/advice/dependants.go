@@ -101,7 +101,10 @@ func fromOlderNode(ctx context.Context, c Records, q *vaultpb.ListDependantsRequ
 	uses := &vaultpb.ListUsesRequest{
 		Key: k.GetName(), Since: timestamppb.New(time.Now().Add(-olderNodeSpan)), Outcomes: []string{"done", "not-verified"}, PageSize: 1000,
 	}
-	for page := range client.Pages(ctx, c.ListUses, uses, func(q *vaultpb.ListUsesRequest, at string) { q.PageToken = at }) {
+	for page, err := range client.Pages(ctx, c.ListUses, uses, func(q *vaultpb.ListUsesRequest, at string) { q.PageToken = at }) {
+		if err != nil {
+			break // the answer is marked as incomplete in any case
+		}
 		for _, use := range page.GetItems() {
 			if d := of[use.GetVersion()]; d != nil {
 				countUse(d, use)

@@ -302,7 +302,9 @@ func TestAChangeIsWhatWasSeen(t *testing.T) {
 	create(t, admin, "k", "ecdsa-p256")
 	v := loggedIn(t, c, c.AdminCertificate)
 	v.get("change?name=k&do=destroy").says("The cluster would refuse", "deactivate it first")
-	stale := v.get("change?name=k&do=compromise").says("Version 1: active becomes compromised", "Show what depends on it", "signatures still verify").form("reason", "leak", "confirm", "k")
+	stale := v.get("change?name=k&do=compromise").
+		says("Version 1: active becomes compromised", "Show what depends on it", "signatures still verify").
+		form("reason", "leak", "confirm", "k")
 
 	rotate := v.get("change?name=k&do=rotate").form()
 	v.send(http.MethodPost, "change", rotate).says("2 in all")

@@ -32,7 +32,7 @@ func TestAProtectedVersionIsNeitherDeletedNorTrimmed(t *testing.T) {
 	put("keys/k/trim", `{"min_available_version": 2}`)
 	w.expect(400, "", "owner", "PUT", "shop/decrypt/k", `{"ciphertext": "vault:v1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}`)
 	for _, n := range w.Nodes() {
-		if err := n.Vault.Misuse.ReportAsked(t.Context()); err != nil {
+		if err := n.Misuse.ReportAsked(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
