@@ -46,7 +46,7 @@ func TestAChangeSelectsItsParts(t *testing.T) {
 	cases := map[string]string{
 		"fsm/DESIGN.md":                     "",
 		"docs/guides/secrets.md":            "e2e slow",
-		"cmd/internal/commands/keys/key.go": "e2e upgrade slow vet lint",
+		"cmd/internal/commands/keys/key.go": "e2e upgrade slow race vet lint",
 		"vault/guard/check.go":              "e2e chaos upgrade planted slow race vet lint",
 		"vault/guard/guard_test.go":         "slow race vet lint",
 		"cluster/lease/holder.go":           "e2e chaos upgrade planted slow slow-cluster slow-fsm race race-cluster vet lint replay",

@@ -38,6 +38,7 @@ func openStopping(t *testing.T) *stopping {
 	s.space(size)
 	s.running = open(t, s.cfg)
 	s.settle(0)
+	synctest.Wait() // for the summary, which creates its file in the background
 	return s
 }
 
