@@ -34,6 +34,8 @@ func DecodeList[T, Item any](file []byte, name string, into *T, list func(*T) *[
 
 func decodeParts[T, Item any](p parts, all *[]Item, list func(*T) *[]Item) error {
 	total := expansion{most: maxListValues}
+	// The parts are joined once, at the end. A growing list would ask for ever larger blocks, none of which fits where an earlier one was.
+	decoded, items := [][]Item{*all}, len(*all)
 	for i := range len(p.cuts) - 1 {
 		top, err := Parse(p.document(i))
 		if errors.Is(err, ErrDocuments) || errors.Is(err, errValues) {
@@ -48,11 +50,12 @@ func decodeParts[T, Item any](p parts, all *[]Item, list func(*T) *[]Item) error
 		if err != nil {
 			return err
 		}
-		if len(*all)+len(*list(&part)) > maxList {
+		if items += len(*list(&part)); items > maxList {
 			return fmt.Errorf("a list has at most %d items; split the file", maxList)
 		}
-		*all = append(*all, *list(&part)...)
+		decoded = append(decoded, *list(&part))
 	}
+	*all = slices.Concat(decoded...)
 	return nil
 }
 
