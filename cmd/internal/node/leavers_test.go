@@ -192,13 +192,14 @@ func TestLeaversAtEveryPort(t *testing.T) {
 		}
 		w.mu.Unlock()
 
+		another := w.newToken("n7")
 		try := func(when string) {
 			t.Helper()
 			for _, p := range w.live() {
 				for _, l := range leavers {
 					l.tries(p, when)
 				}
-				for what, machine := range map[string]hsm.Token{"the machine that used it": key, "another": w.newToken("n7")} {
+				for what, machine := range map[string]hsm.Token{"the machine that used it": key, "another": another} {
 					if _, err := w.knock("n6", machine, invitation, p); err == nil || !strings.Contains(err.Error(), "unknown, used, expired") {
 						t.Errorf("%s takes a used token from %s, %s: %v", p.id, what, when, err)
 					}
@@ -209,6 +210,7 @@ func TestLeaversAtEveryPort(t *testing.T) {
 		_, err = w.leader().vault.Control.Order(w.ctx(), w.admin, request(), fsm.SealCluster{Reason: "night"})
 		w.must(err)
 		try("sealed")
+		w.must(another.Close())
 		w.must(key.Close())
 	})
 }
