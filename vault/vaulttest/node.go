@@ -165,6 +165,13 @@ func (n *Node) state() reach {
 // wholeSecond is the wall clock without fractions: printed, its times have one length, and tables of them are the same in every run.
 func wholeSecond() time.Time { return time.Now().Truncate(time.Second) }
 
+// AwaitTick returns once the nodes' wall clock is past everything that they have recorded so far.
+func AwaitTick() {
+	for next := wholeSecond().Add(time.Second); wholeSecond().Before(next); {
+		time.Sleep(time.Until(next))
+	}
+}
+
 // still is a clock that stands.
 type still struct{}
 

@@ -163,10 +163,11 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 
 // steer changes what the cluster is like: cluster join|down|freeze|up NODE, cluster orphan|crowd|settled, cluster flip|rewrite|lose|unreadable NODE LEAF. cluster certified waits for
 // the nodes' certificates, and cluster enrol has custodians sign for all members first.
+// cluster tick waits for the nodes' clock, which counts whole seconds.
 func steer(ts *testscript.TestScript, neg bool, args []string) {
 	c := ts.Value(clusterKey{}).(*testCluster)
 	moves := map[string]func(fsm.NodeID){"down": c.Down, "freeze": c.Freeze, "up": c.Up, "join": func(id fsm.NodeID) { c.Join(id) }}
-	waits := map[string]func(){"certified": c.Certified, "enrol": c.Enrol, "unseal": c.Unseal}
+	waits := map[string]func(){"certified": c.Certified, "enrol": c.Enrol, "unseal": c.Unseal, "tick": vaulttest.AwaitTick}
 	switch {
 	case !neg && len(args) == 2 && moves[args[0]] != nil:
 		moves[args[0]](fsm.NodeID(args[1]))
