@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -17,6 +19,13 @@ func NewStorage() *cluster.Storage {
 	kept := newStore()
 	return &cluster.Storage{Logs: kept, Stable: kept, Snapshots: &snapshots{}}
 }
+
+// SlowDisk sets how long each fsync takes from now on, in storage that NewStorage or CopyStorage made. Zero is a healthy disk. The setting
+// outlives a restart.
+func SlowDisk(s *cluster.Storage, fsync time.Duration) { s.Stable.(*store).fsync.Store(int64(fsync)) }
+
+// Fsync takes as long as one fsync on the storage's disk. It stands for a write to another file there.
+func Fsync(s *cluster.Storage) { s.Stable.(*store).sync(1) }
 
 // CopyStorage copies what NewStorage made, as an image of a disk is taken: a process may be at it.
 func CopyStorage(s *cluster.Storage) (*cluster.Storage, error) {
@@ -33,25 +42,38 @@ type store struct {
 	*raft.InmemStore
 	mu      sync.RWMutex // held by writers together, and by who copies alone
 	written sync.Map     // stable keys, to whether their values are numbers
+	fsync   atomic.Int64 // see SlowDisk
 }
+
+// commitFsyncs is the cost of a transaction in bbolt: one fsync for its pages, and one for the meta page.
+const commitFsyncs = 2
+
+// sync holds no lock, because virtual time stands still while a goroutine waits for a mutex.
+func (s *store) sync(fsyncs int64) { time.Sleep(time.Duration(fsyncs * s.fsync.Load())) }
 
 func newStore() *store { return &store{InmemStore: raft.NewInmemStore()} }
 
 func (s *store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *store) StoreLogs(logs []*raft.Log) error {
+	s.sync(commitFsyncs)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.InmemStore.StoreLogs(logs)
 }
 
 func (s *store) DeleteRange(first, last uint64) error {
+	s.sync(commitFsyncs)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.InmemStore.DeleteRange(max(first, 1), last) // Raft compacts an empty log from 0, and the last index would wrap around
 }
 
 func (s *store) Set(key, value []byte) error {
+	if string(key) == "CurrentTerm" {
+		s.sync(1) // a new term is first written to the acknowledgement record, whose real fsync takes no virtual time
+	}
+	s.sync(commitFsyncs)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	s.written.Store(string(key), false)
@@ -59,6 +81,7 @@ func (s *store) Set(key, value []byte) error {
 }
 
 func (s *store) SetUint64(key []byte, value uint64) error {
+	s.sync(commitFsyncs)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	s.written.Store(string(key), true)

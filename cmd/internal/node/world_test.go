@@ -437,6 +437,11 @@ func (w *world) heal() {
 	w.net.Heal()
 }
 
+// slowDisk sets how long each fsync of a node's Raft storage takes, also after a restart. Zero is a healthy disk.
+func (w *world) slowDisk(id fsm.NodeID, fsync time.Duration) {
+	clustertest.SlowDisk(w.storage[id], fsync)
+}
+
 // within polls until cond holds.
 func (w *world) within(limit time.Duration, what string, cond func() bool) {
 	w.t.Helper()
