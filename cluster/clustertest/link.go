@@ -12,6 +12,7 @@ import (
 // These are the values of Linux on Ethernet.
 const (
 	packetBytes      = 1448
+	headerBytes      = 52
 	minRetransmit    = 200 * time.Millisecond // added to the round trip
 	synRetransmit    = time.Second
 	maxRetransmitGap = 2 * time.Minute
@@ -31,6 +32,8 @@ type line struct {
 	bits     int64     // per second; zero is unlimited
 	queue    []*packet // those that wait for bandwidth, by turn; the first is being sent
 	turn     int64     // of the packet that left the queue last
+	mtu      int       // see DropOver; zero is unlimited
+	noDials  bool      // see DropDials
 }
 
 // packet is a part of what a connection has sent. The network's mu guards its times, which only ever move forward.
@@ -62,6 +65,24 @@ func (n *Network) Lose(from, to string, share float64, by uint64) {
 // not affected.
 func (n *Network) Limit(from, to string, bitsPerSecond int64) {
 	n.change(func() { n.line(link{from, to}).bits = bitsPerSecond })
+}
+
+// DropOver makes one direction drop packets of more than mtu bytes, until Heal. As with TCP, such a packet holds up the rest of its
+// connection. Connections that only make small writes go on.
+func (n *Network) DropOver(from, to string, mtu int) {
+	n.change(func() { n.line(link{from, to}).mtu = mtu })
+}
+
+// DropDials lets one host open no new connection to another until Heal, like a firewall whose table is full. Open connections go on.
+func (n *Network) DropDials(from, to string) {
+	n.change(func() { n.line(link{from, to}).noDials = true })
+}
+
+func (n *Network) fits(l link, p *packet) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	mtu := n.line(l).mtu
+	return mtu == 0 || min(len(p.data), packetBytes)+headerBytes <= mtu
 }
 
 func (n *Network) line(l link) *line {

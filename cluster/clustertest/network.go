@@ -81,11 +81,14 @@ func (n *Network) Shut(name string) {
 	n.resetAll(func(c *conn) bool { return c.at.name == name && len(n.listeners[string(c.local)]) > 0 })
 }
 
-// Heal restores every link that is cut, and opens every host. Delays, losses and limits stay.
+// Heal restores every link that is cut or drops large packets or dials, and opens every host. Delays, losses and limits stay.
 func (n *Network) Heal() {
 	n.change(func() {
 		clear(n.cut)
 		clear(n.shut)
+		for _, l := range n.lines {
+			l.mtu, l.noDials = 0, false
+		}
 	})
 }
 
@@ -144,10 +147,11 @@ func (n *Network) open(l link) bool {
 	return !n.cut[l]
 }
 
-func (n *Network) isShut(host string) bool {
+// connects reports whether a dial gets through.
+func (n *Network) connects(l link) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.shut[host]
+	return !n.cut[l] && !n.cut[l.back()] && !n.line(l).noDials && (l.from == l.to || !n.shut[l.to])
 }
 
 func (n *Network) forget(c *conn) {
@@ -218,7 +222,7 @@ func (h *Host) reach(ctx context.Context, addr string) (*listener, error) {
 		if plugged && l == nil {
 			return nil, &net.OpError{Op: "dial", Net: "mem", Addr: memAddr(addr), Err: errRefused}
 		}
-		if plugged && h.net.open(link{h.name, l.host.name}) && h.net.open(link{l.host.name, h.name}) && (h.name == l.host.name || !h.net.isShut(l.host.name)) {
+		if plugged && h.net.connects(link{h.name, l.host.name}) {
 			return l, nil
 		}
 		select {
