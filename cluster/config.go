@@ -63,6 +63,8 @@ type Storage struct {
 	Logs      raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
+	// Sync takes as long as one fsync on this storage, for Fitness. Nil: no time.
+	Sync func() error
 }
 
 // Limits of what crosses the cluster port.
@@ -106,6 +108,8 @@ type Config struct {
 
 	// Key is this node: the members' states have its public half (Member.Key), and the cluster port proves it to whoever connects.
 	Key crypto.Signer
+	// DeviceLosses counts how often the device that holds Key was lost, which a probe may miss. Nil: never.
+	DeviceLosses func() uint64
 	// HybridOnly reports whether new connections, in both directions, need a key exchange with ML-KEM. Otherwise, and if it is nil, such
 	// a key exchange is only preferred. It is called before the FSM has been restored too.
 	HybridOnly func() bool
@@ -190,6 +194,9 @@ func (c *Config) setDefaults() {
 	setDefault(&c.TrailingLogs, 10240)
 	setDefault(&c.SnapshotInterval, 2*time.Minute)
 	setDefault(&c.EraseEvery, DefaultEraseEvery)
+	if c.DeviceLosses == nil {
+		c.DeviceLosses = func() uint64 { return 0 }
+	}
 	if c.EraseNow == nil {
 		c.EraseNow = func() bool { return false }
 	}

@@ -44,6 +44,7 @@ type linkReport struct {
 	Term     uint64
 	Standing Standing
 	Rank     rank
+	Fitness  Fitness
 }
 
 // links probes every other member on a direct connection. It needs no leader, and nothing that it learns has authority over a lease.
@@ -226,6 +227,7 @@ func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport]
 	standing, err := standingOf(n)
 	report := linkReport{
 		Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank(),
+		Fitness: n.Fitness(),
 	}
 	return answered(ctx, report, err)
 }

@@ -51,6 +51,7 @@ type Node struct {
 	transport atomic.Pointer[raftTransport]
 	transfer  transfer
 	throttle  throttle
+	parts     parts
 
 	Gossip *Gossip
 	// Leases are this node's, and while it leads those of all.
@@ -185,7 +186,7 @@ func (n *Node) work(ctx, serving context.Context) error {
 	inner, ctx := errgroup.WithContext(ctx)
 	for _, loop := range []func(context.Context) error{
 		n.watchLeadership, n.Leases.renewLoop, n.reconcileLoop, n.Gossip.loop, n.reads.loop, n.confirms.loop, n.teller.loop, n.watchDisk, n.Leases.watchClocks, n.catchUp, n.compact, n.announce, n.handover.loop, n.Eraser.loop,
-		n.links.loop, n.failover.loop, n.Leases.lengthLoop,
+		n.links.loop, n.failover.loop, n.Leases.lengthLoop, n.probeDisk, n.probeDevice,
 	} {
 		inner.Go(func() error { return loop(ctx) })
 	}

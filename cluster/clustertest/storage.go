@@ -17,7 +17,7 @@ import (
 // NewStorage returns empty storage in memory. Give the same one to the next process of a node to restart it.
 func NewStorage() *cluster.Storage {
 	kept := newStore()
-	return &cluster.Storage{Logs: kept, Stable: kept, Snapshots: &snapshots{}}
+	return storageOf(kept, &snapshots{})
 }
 
 // SlowDisk sets how long each fsync takes from now on, in storage that NewStorage or CopyStorage made. Zero is a healthy disk. The setting
@@ -27,6 +27,12 @@ func SlowDisk(s *cluster.Storage, fsync time.Duration) { s.Stable.(*store).fsync
 // Fsync takes as long as one fsync on the storage's disk. It stands for a write to another file there.
 func Fsync(s *cluster.Storage) { s.Stable.(*store).sync(1) }
 
+func storageOf(kept *store, snapshots *snapshots) *cluster.Storage {
+	s := &cluster.Storage{Logs: kept, Stable: kept, Snapshots: snapshots}
+	s.Sync = func() error { Fsync(&cluster.Storage{Logs: kept, Stable: kept}); return nil }
+	return s
+}
+
 // CopyStorage copies what NewStorage made, as an image of a disk is taken: a process may be at it.
 func CopyStorage(s *cluster.Storage) (*cluster.Storage, error) {
 	logs, err := s.Logs.(*store).copy()
@@ -34,7 +40,7 @@ func CopyStorage(s *cluster.Storage) (*cluster.Storage, error) {
 		return nil, err
 	}
 	// After the log: what is not in it any more is in the snapshot.
-	return &cluster.Storage{Logs: logs, Stable: logs, Snapshots: s.Snapshots.(*snapshots).copy()}, nil
+	return storageOf(logs, s.Snapshots.(*snapshots).copy()), nil
 }
 
 // store is a log and stable values. It knows what was written, because raft.InmemStore cannot be asked.

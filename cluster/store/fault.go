@@ -22,13 +22,19 @@ type Fault struct {
 const hangTime = 10 * time.Second
 
 // Hangs returns for how long the disk has not answered; 0 if that is not too long yet.
-func (f *Fault) Hangs() (longest time.Duration) {
+func (f *Fault) Hangs() time.Duration {
+	if d := f.Waiting(); d > hangTime {
+		return d
+	}
+	return 0
+}
+
+// Waiting returns the age of the oldest write that is under way.
+func (f *Fault) Waiting() (longest time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for began := range f.begun {
-		if d := time.Since(*began); d > hangTime {
-			longest = max(longest, d)
-		}
+		longest = max(longest, time.Since(*began))
 	}
 	return longest
 }

@@ -1,0 +1,175 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// lookPeriod is the time between two looks at the disk and the device. It is no round number, so that a periodic
+	// fault does not always fall between two looks, and below handoverPeriod (see escapeLooks).
+	lookPeriod = 2900 * time.Millisecond
+	// A disk is slow if slowLooks of the last diskLooks took slowSync, and stalled if stalledLooks took stalledSync.
+	// A busy machine delays some fsyncs that much, but not most of them for half a minute.
+	slowSync, stalledSync              = 100 * time.Millisecond, time.Second
+	diskLooks, slowLooks, stalledLooks = 12, 8, 4
+	// muchFaster is the factor by which another disk must be faster to be worth a handover.
+	muchFaster = 4
+	// A device fails after deviceStrikes bad looks within longestCalm. They need not be consecutive.
+	deviceStrikes = 3
+	// A part is fit again after a calm time without a bad look. That time doubles with each early relapse.
+	firstCalm, longestCalm = 30 * time.Second, 4 * time.Minute
+	// A node that was unfit does not claim PreferLeader during a probation, which grows fourfold with each relapse.
+	firstProbation, longestProbation = time.Minute, time.Hour
+)
+
+// Fitness is how well a node's parts work, by its own probes and work. It affects who leads and who relays, and never
+// a lease or a vote. The zero value is fit, and stands for a node of release 0.4 or older.
+type Fitness struct {
+	DiskLatency time.Duration // of an fsync, over the last half minute; one that is still under way counts
+	DiskSlow    bool
+	DiskStalled bool // the disk is so slow, or hangs, that a quorum should not depend on it; implies DiskSlow
+	DeviceFails bool // the device does not sign, hangs, or comes and goes, so the node cannot rely on new connections
+	// RelayedLinks counts the members that the node reaches only through another. Either end may be at fault, so
+	// these links order the nodes but make none unfit.
+	RelayedLinks uint32
+}
+
+// Fit reports whether the node's disk and device work well.
+func (f Fitness) Fit() bool { return f.grade() == 0 }
+
+// grade grows with the harm that the node would do as a leader.
+func (f Fitness) grade() int {
+	switch {
+	case f.DeviceFails:
+		return 3
+	case f.DiskStalled:
+		return 2
+	case f.DiskSlow:
+		return 1
+	}
+	return 0
+}
+
+// compare sorts the fitter node first.
+func (f Fitness) compare(other Fitness) int {
+	return cmp.Or(cmp.Compare(f.grade(), other.grade()), cmp.Compare(f.RelayedLinks, other.RelayedLinks))
+}
+
+// relieves reports whether the node is so much fitter than a leader that it should take over. It never holds in both
+// directions, nor between nodes that are about equally sick.
+func (f Fitness) relieves(leader Fitness) bool {
+	if f.DiskStalled || f.grade() >= leader.grade() {
+		return false
+	}
+	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
+}
+
+// Fitness returns this node's own.
+func (n *Node) Fitness() Fitness {
+	f := n.parts.fitness()
+	for _, l := range n.Links() {
+		if l.Via != "" {
+			f.RelayedLinks++
+		}
+	}
+	return f
+}
+
+// MemberFitness returns the fitness of this node, and of each member that answers its probes.
+func (n *Node) MemberFitness() map[NodeID]Fitness {
+	all := map[NodeID]Fitness{n.cfg.ID: n.Fitness()}
+	for id, r := range n.reports() {
+		all[id] = r.Fitness
+	}
+	return all
+}
+
+// reports returns the members' answers to the probes, as far as they describe the present.
+func (n *Node) reports() map[NodeID]linkReport {
+	all, silence := map[NodeID]linkReport{}, n.silence()
+	n.links.mu.Lock()
+	defer n.links.mu.Unlock()
+	for id, p := range n.links.peers {
+		if p.fresh(silence) {
+			all[id] = p.report
+		}
+	}
+	return all
+}
+
+// parts judges the looks at this node's disk and device (selfprobe.go).
+type parts struct {
+	mu           sync.Mutex
+	syncs        [diskLooks]time.Duration // the latest is last
+	latency      time.Duration
+	strikes      [deviceStrikes]time.Time // the device's last bad looks
+	disk, device sickness
+}
+
+func (p *parts) fitness() Fitness {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	slow := p.disk.lasts()
+	return Fitness{
+		DiskLatency: p.latency, DiskSlow: slow, DiskStalled: slow && p.latency >= stalledSync,
+		DeviceFails: p.device.lasts(),
+	}
+}
+
+// proven reports whether the node is fit, and past any probation.
+func (p *parts) proven() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.disk.until) >= p.disk.probation && time.Since(p.device.until) >= p.device.probation
+}
+
+// noteSync records one look at the disk.
+func (p *parts) noteSync(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	copy(p.syncs[:], p.syncs[1:])
+	p.syncs[diskLooks-1] = took
+	sorted := p.syncs
+	slices.Sort(sorted[:])
+	if p.latency = sorted[diskLooks-stalledLooks]; p.latency < stalledSync {
+		p.latency = sorted[diskLooks-slowLooks]
+	}
+	if min(took, p.latency) >= slowSync {
+		p.disk.extend()
+	}
+}
+
+// strike records a bad look at the device.
+func (p *parts) strike() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	copy(p.strikes[:], p.strikes[1:])
+	p.strikes[deviceStrikes-1] = time.Now()
+	if time.Since(p.strikes[0]) < longestCalm || p.device.lasts() {
+		p.device.extend()
+	}
+}
+
+// sickness outlasts its evidence, so that a part that comes and goes stays unfit.
+type sickness struct {
+	until           time.Time
+	calm, probation time.Duration
+}
+
+func (s *sickness) lasts() bool { return time.Now().Before(s.until) }
+
+func (s *sickness) extend() {
+	if well := time.Since(s.until); well >= 0 {
+		s.calm, s.probation = min(2*s.calm, longestCalm), min(4*s.probation, longestProbation)
+		if well > longestCalm {
+			s.calm = firstCalm
+		}
+		if well > 2*longestProbation {
+			s.probation = firstProbation
+		}
+	}
+	s.until = time.Now().Add(s.calm)
+}

@@ -1,0 +1,108 @@
+package cluster
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/space"
+)
+
+// look is the state of a probe: how long it has taken so far, and its error once it has returned.
+type look struct {
+	took time.Duration
+	err  error
+}
+
+// keepProbing passes one look to note in every lookPeriod. A probe cannot be cancelled, so it runs in a goroutine that
+// spawn starts, and the next probe does not begin until it has returned.
+func keepProbing(ctx context.Context, spawn func(func()), probe func() error, note func(look)) {
+	var began time.Time // zero while no probe is under way
+	returned := make(chan look, 1)
+	for next := time.Now().Add(lookPeriod); pause(ctx, time.Until(next)); {
+		now := time.Now()
+		if next = now.Add(lookPeriod); began.IsZero() {
+			began = now
+			spawn(func() {
+				err := probe()
+				returned <- look{time.Since(now), err}
+			})
+		}
+		select {
+		case l := <-returned:
+			began = time.Time{}
+			note(l)
+		case <-time.After(lookPeriod):
+			note(look{took: time.Since(began)})
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// probeDevice signs with the node's key, as every new connection does.
+func (n *Node) probeDevice(ctx context.Context) error {
+	digest := sha256.Sum256([]byte("conclave/v1/fitness")) // no message of any protocol
+	sign := func() error {
+		_, err := n.cfg.Key.Sign(rand.Reader, digest[:], crypto.SHA256)
+		return err
+	}
+	var seen uint64
+	// Nothing waits for this goroutine: a device that hangs must not keep the node from stopping.
+	keepProbing(ctx, func(f func()) { go f() }, sign, func(l look) {
+		losses := n.cfg.DeviceLosses()
+		if l.err != nil || l.took >= lookPeriod || losses != seen {
+			if !n.parts.fitness().DeviceFails {
+				n.log.Warn("the HSM has failed a check", "err", l.err, "took", l.took, "losses", losses)
+			}
+			n.parts.strike()
+		}
+		seen = losses
+	})
+	return nil
+}
+
+// probeDisk times an fsync beside raft's storage, because an idle node would otherwise learn of a bad disk only when
+// a revocation or an election needs it.
+func (n *Node) probeDisk(ctx context.Context) error {
+	sync := n.disk.syncScratch(n.cfg.DataDir)
+	if n.cfg.Storage != nil {
+		if sync = n.cfg.Storage.Sync; sync == nil {
+			sync = func() error { return nil }
+		}
+	}
+	keepProbing(ctx, n.teller.all.Go, sync, func(l look) { // shutdown waits for it after the handover
+		if l.err != nil && !space.Full(l.err) { // a full disk has its own alert
+			if !n.parts.fitness().DiskSlow {
+				n.log.Warn("the disk has failed a check", "err", l.err)
+			}
+			l.took = max(l.took, stalledSync)
+		}
+		n.parts.noteSync(max(l.took, n.disk.fault.Waiting()/2)) // one of raft's writes takes two fsyncs
+	})
+	return nil
+}
+
+// syncScratch returns a function that writes and syncs a file without a name. It shares no lock with raft's writes.
+func (d *disk) syncScratch(dir string) func() error {
+	var scratch *os.File
+	return func() (err error) {
+		if scratch == nil {
+			path := filepath.Join(dir, "probe")
+			if scratch, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600); err != nil {
+				return err
+			}
+			d.files = append(d.files, scratch)
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+		}
+		_, err = scratch.WriteAt([]byte(rand.Text()), 0)
+		return errors.Join(err, scratch.Sync())
+	}
+}
