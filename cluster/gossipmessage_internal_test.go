@@ -56,7 +56,7 @@ func withCRC(plain string) string {
 	return string(binary.BigEndian.AppendUint32([]byte{gossipCRC}, crc32.ChecksumIEEE([]byte(plain)))) + plain
 }
 
-func parts(all ...string) string {
+func inParts(all ...string) string {
 	b := []byte{gossipCompound, byte(len(all))}
 	for _, p := range all {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(p)))
@@ -82,7 +82,7 @@ func TestGossipPackets(t *testing.T) {
 	}{
 		"a ping":                  {s.closePacket(t, goodPing), true},
 		"with a checksum":         {s.closePacket(t, withCRC(goodPing)), true},
-		"several":                 {s.closePacket(t, withCRC(parts(goodPing, goodAlive))), true},
+		"several":                 {s.closePacket(t, withCRC(inParts(goodPing, goodAlive))), true},
 		"empty":                   {"", false},
 		"no label":                {s.close(t, goodPing, []byte("test")), false},
 		"half a label":            {s.labelled("")[:3], false},
@@ -96,8 +96,8 @@ func TestGossipPackets(t *testing.T) {
 		"a wrong checksum":        {s.closePacket(t, "\x0c\x00\x00\x00\x00"+goodPing), false},
 		"a checksum of nothing":   {s.closePacket(t, withCRC("")), false},
 		"compressed":              {s.closePacket(t, "\x09"+mpMap(1, mpStr("Buf")+mpStr("x"))), false},
-		"compressed, in parts":    {s.closePacket(t, parts(goodPing, "\x09"+mpMap(1, mpStr("Buf")+mpStr("x")))), false},
-		"parts of parts":          {s.closePacket(t, parts(parts(goodPing))), false},
+		"compressed, in parts":    {s.closePacket(t, inParts(goodPing, "\x09"+mpMap(1, mpStr("Buf")+mpStr("x")))), false},
+		"parts of parts":          {s.closePacket(t, inParts(inParts(goodPing))), false},
 		"more parts than bytes":   {s.closePacket(t, "\x07\xff\x00"), false},
 		"a part that is cut":      {s.closePacket(t, "\x07\x01\x00\xff"+goodPing), false},
 		"a user's message":        {s.closePacket(t, "\x08hello"), false},
@@ -147,7 +147,7 @@ func TestGossipStreams(t *testing.T) {
 
 // FuzzGossipMessage: whatever is sealed with the key, and whatever is not, is looked at without harm.
 func FuzzGossipMessage(f *testing.F) {
-	for _, seed := range []string{"", goodPing, goodAlive, withCRC(parts(goodPing, goodAlive)), pushPull("\x02", "\x00", goodState+goodState), "\x07\xff", "\x06\xdf\xff\xff\xff\xff"} {
+	for _, seed := range []string{"", goodPing, goodAlive, withCRC(inParts(goodPing, goodAlive)), pushPull("\x02", "\x00", goodState+goodState), "\x07\xff", "\x06\xdf\xff\xff\xff\xff"} {
 		f.Add([]byte(seed))
 	}
 	s := testSeal(f, 1, "test")
