@@ -243,3 +243,15 @@ func TestARefusedRenewalShowsClocksToo(t *testing.T) {
 		}
 	})
 }
+
+// A result can be ready before the clocks are next compared.
+func TestALeaseExpiresWhileTheMachineSleeps(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		c := w.clocked(true)
+		held := w.form(1).Leases.Current()
+		c.boot["n1"].jump(leaseTime)
+		if held.ValidSurely() {
+			t.Error("the lease is still valid")
+		}
+	})
+}

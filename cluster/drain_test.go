@@ -139,3 +139,20 @@ func TestWhoIsNeededStays(t *testing.T) {
 		}
 	})
 }
+
+// The next leader learns from raft's configuration which nodes to wait for.
+func TestANodeStaysInTheConfigurationWhileItHasALease(t *testing.T) {
+	for _, command := range []string{"leave n3", "remove n3"} {
+		t.Run(command, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				first := w.form(3)
+				w.net.Isolate("n3", "n1", "n2")
+				w.propose(first, command)
+				w.within(time.Minute, "n3 to leave", func() bool { return first.Configured("n3") == "" })
+				if left := w.nodes["n3"].Leases.Current().Remaining(); left > 0 {
+					t.Errorf("n3 has left with a lease of %s", left)
+				}
+			})
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -170,6 +171,41 @@ func TestRemovedNodeIsCutFromRaft(t *testing.T) {
 		}
 		if raw, ok := before.(*tls.Conn); ok && lives(t, raw.NetConn()) {
 			t.Error("a removed node's connection goes on")
+		}
+	})
+}
+
+// misdirecting is the network of a relay that answers in n3's place, once it is turned on.
+type misdirecting struct {
+	cluster.Network
+	on, used atomic.Bool
+}
+
+func (m *misdirecting) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if m.on.Load() && addr == "n3:1" {
+		m.used.Store(true)
+		addr = "n2:1"
+	}
+	return m.Network.Dial(ctx, addr)
+}
+
+func TestARelayCannotAnswerForAnotherMember(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		relay := &misdirecting{}
+		w.tune = func(cfg *cluster.Config) {
+			if cfg.ID == "n2" {
+				relay.Network, cfg.Network = cfg.Network, relay
+			}
+		}
+		first := w.form(3)
+		time.Sleep(5 * time.Second) // of the bubble's clock: every link has been probed
+		relay.on.Store(true)
+		w.net.Isolate("n3", "n1")
+		w.within(time.Minute, "n2 to relay", func() bool { return w.via("n1", "n3") == "n2" && relay.used.Load() })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		if reply, err := first.Call(ctx, "n3", "echo", nil); err == nil || w.nodes["n2"].calls.count() > 0 {
+			t.Errorf("a call to n3 returned %q, %v", reply, err)
 		}
 	})
 }

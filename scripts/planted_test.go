@@ -2,7 +2,10 @@ package scripts_test
 
 import (
 	"io/fs"
+	"maps"
 	"os"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +27,43 @@ func TestRequestIDsComeFromOnePlace(t *testing.T) {
 	}
 	if !slices.Equal(callers, []string{"vault/keys.go"}) { // ids of keys, whose time nobody checks
 		t.Errorf("use warrant.NewRequestID in %q", callers)
+	}
+}
+
+// Replicas that apply a log in one test share a clock and an environment, so comparing their states cannot show this.
+func TestTheStateMachineReadsNothingOfItsMachine(t *testing.T) {
+	impure := regexp.MustCompile(`(?m)\btime\.(Now|Since|Until|Local|LoadLocation)\b|\buuid\.New|` +
+		`^(import |\t)(\w+ )?"(os|syscall|crypto/rand|math/rand)(/\w+)?"$`)
+	for name, source := range goFiles(t, "fsm") {
+		if path.Dir(name) != "fsm" || strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		if found := impure.FindString(source); found != "" {
+			t.Errorf("%s uses %s, which can differ between replicas", name, strings.TrimSpace(found))
+		}
+	}
+}
+
+func TestEveryAssumptionNamesTestsThatExist(t *testing.T) {
+	design, err := os.ReadFile("../cluster/DESIGN.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := regexp.MustCompile(`\| assumption \|.*\n.*\n((?:\|.*\n)+)`).FindSubmatch(design)
+	if table == nil {
+		t.Fatal("cluster/DESIGN.md has no table of assumptions")
+	}
+	sources, testName := strings.Join(slices.Collect(maps.Values(goFiles(t, "."))), ""), regexp.MustCompile(`\bTest\w+`)
+	for row := range strings.Lines(string(table[1])) {
+		names := testName.FindAllString(row, -1)
+		if len(names) == 0 {
+			t.Errorf("this row names no test: %s", row)
+		}
+		for _, name := range names {
+			if !strings.Contains(sources, "func "+name+"(") {
+				t.Errorf("%s does not exist", name)
+			}
+		}
 	}
 }
 

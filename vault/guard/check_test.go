@@ -221,3 +221,22 @@ func BenchmarkCheck(b *testing.B) {
 		}
 	})
 }
+
+// The process is paused just after the deciding check has loaded the state. Meanwhile its lease expires, and a
+// suspension is acknowledged. Neither an earlier reading of the clock nor a later lease may vouch for that state.
+func TestTheLeaseIsLoadedFirstAndTheClockIsReadLast(t *testing.T) {
+	n := newNode(t)
+	n.create("mac", hsm.HMACSHA256, "")
+	want(t, n.use(fsm.OpMAC, "mac"), nil)
+	n.between = func() {
+		n.loaded = func() {
+			n.loaded = nil
+			n.clock.advance(lease.Default().D)
+			n.suspend("mac")
+			n.renew()
+		}
+	}
+	if err := n.use(fsm.OpMAC, "mac"); err == nil {
+		t.Error("a result was released after the suspension")
+	}
+}

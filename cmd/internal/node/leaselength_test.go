@@ -13,6 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault"
 )
 
 func TestTheLogNamesTheLengthsThatAreGranted(t *testing.T) {
@@ -43,24 +45,64 @@ func TestARecoveryWaitsForTheLongLease(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.unsealed(3)
-		for _, id := range w.ids() {
-			w.kill(id)
-		}
-		s := w.survivor("n3")
-		defer w.leaves(s)
-		request, err := s.Request("n1 and n2 are lost", false)
+		w.recoveryOutwaits(fsm.LongLease)
+	})
+}
+
+func TestARecoveryWaitsForTheLeaseOfLowKeys(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		key := vault.NewKey{Name: "cheap", Class: fsm.ClassLow, Algorithm: hsm.Ed25519}
+		_, _, err := w.unsealed(3).vault.Keys.Create(w.ctx(), w.admin, request(), key)
 		w.must(err)
-		var files []string
-		for i, a := range w.answers(request) {
-			text, err := a.Encode()
-			w.must(err)
-			files = append(files, filepath.Join(t.TempDir(), fmt.Sprint(i)))
-			w.must(os.WriteFile(files[i], text, 0o600))
+		w.within(5*time.Second, "the survivor has the key", func() bool { return w.signs(w.node("n3"), "cheap") })
+		w.recoveryOutwaits(availableTime)
+	})
+}
+
+// recoveryOutwaits kills all nodes, and checks that a recovery on n3 waits until a lease of this length has expired.
+func (w *world) recoveryOutwaits(length time.Duration) {
+	for _, id := range w.ids() {
+		w.kill(id)
+	}
+	s := w.survivor("n3")
+	defer w.leaves(s)
+	request, err := s.Request("n1 and n2 are lost", false)
+	w.must(err)
+	var files []string
+	for i, a := range w.answers(request) {
+		text, err := a.Encode()
+		w.must(err)
+		files = append(files, filepath.Join(w.t.TempDir(), fmt.Sprint(i)))
+		w.must(os.WriteFile(files[i], text, 0o600))
+	}
+	ctx, cancel := context.WithTimeout(w.ctx(), lease.Default().W(length)-time.Millisecond)
+	defer cancel()
+	if _, err := s.Recover(ctx, files, func(recovery.Event) {}); !errors.Is(err, context.DeadlineExceeded) {
+		w.t.Errorf("before a lease of %s must have expired: %v", length, err)
+	}
+}
+
+// A leader waits by its own constants for leases that another release has granted or holds.
+func TestLeasesAreThoseOfEveryRelease(t *testing.T) {
+	t.Parallel()
+	released := lease.Config{D: 3 * time.Second, Long: 10 * time.Second, Available: time.Minute, Rho: 0.1}
+	if lease.Default() != released {
+		t.Errorf("leases are %+v, and released nodes assume %+v", lease.Default(), released)
+	}
+}
+
+func TestANodeHasTheClockThatDoesNotSleep(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		cfg, err := w.form(1).clusterConfig()
+		w.must(err)
+		if cfg.BootClock == nil {
+			t.Fatal("the node has no boot clock")
 		}
-		ctx, cancel := context.WithTimeout(w.ctx(), lease.Default().W(fsm.LongLease)-time.Millisecond)
-		defer cancel()
-		if _, err := s.Recover(ctx, files, func(recovery.Event) {}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("before a long lease must have expired: %v", err)
+		before, now, after := lease.BootTime().Now(), cfg.BootClock.Now(), lease.BootTime().Now()
+		if now < before || now > after {
+			t.Errorf("the node reads %s while CLOCK_BOOTTIME goes from %s to %s", now, before, after)
 		}
 	})
 }

@@ -174,7 +174,6 @@ func (n *node) openCluster(context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.BootClock = bootclock.New()
 	warnOfClockSource("/", n.log)
 	if n.cluster, err = cluster.New(cfg); err != nil {
 		return err
@@ -223,6 +222,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	for _, m := range n.membership.Members {
 		cfg.Introduced = append(cfg.Introduced, cluster.Member{ID: cluster.NodeID(m.ID), Addr: m.Addr, Key: m.Key})
 	}
+	cfg.BootClock = bootclock.New()
 	cfg.IntroducedAt = n.membership.Index
 	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
 	cfg.HybridOnly = n.hybridOnly()

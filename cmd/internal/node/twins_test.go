@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -269,5 +270,20 @@ func TestTheFormerMachinesRecordIsNotTakenOver(t *testing.T) {
 			m, err := datadir.LoadMembership(w.config("n3").DataDir)
 			return err == nil && slices.Equal(own.GossipKey, m.GossipKey)
 		})
+	})
+}
+
+// The leader could not wait for a process that its lease table does not know.
+func TestAProcessThatHasNotRenewedDoesNotBecomeTheIncumbent(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		first := w.unsealed(1)
+		ctx, cancel := context.WithTimeout(w.ctx(), time.Second)
+		defer cancel()
+		report := fsm.RecordNodeUnsealed{Node: first.id, Boot: "unseen", Generation: 1, Seen: first.replica.Applied()}
+		_, err := first.vault.Control.Report(ctx, report)
+		if boot, _ := first.replica.State().Incumbent(first.id); err == nil || boot == report.Boot {
+			t.Errorf("the incumbent is %q, and the report returned %v", boot, err)
+		}
 	})
 }

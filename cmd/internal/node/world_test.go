@@ -288,6 +288,7 @@ func (w *world) open(p *process) error {
 		w.gates[p.id] = &gate{}
 	}
 	cfg.FSM = gatedFSM{n.replica, w.gates[p.id]}
+	cfg.BootClock = nil // the machine's clock does not follow virtual time
 	if w.tune != nil {
 		w.tune(&cfg)
 	}
