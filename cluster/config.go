@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cluster/store"
@@ -175,6 +176,8 @@ type Config struct {
 	// SnapshotInterval is how often it is checked whether a snapshot is due; 2 minutes if zero.
 	SnapshotInterval time.Duration
 
+	// Descriptors is the process's limit, which reduces the connections of non-members if it is low; 0: no limit.
+	Descriptors descriptors.Limit
 	// Gossip is off if nil.
 	Gossip *GossipConfig
 	// Refused is told of whatever the cluster port refuses, and does not block; may be nil.

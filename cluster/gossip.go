@@ -187,7 +187,7 @@ func (g *Gossip) start() *memberlist.Memberlist {
 		g.log.Warn("gossip is not configured well", "err", err)
 		return nil
 	}
-	gate, err := openGossip(c, g.refusals, c.Logger)
+	gate, err := openGossip(c, g.cfg.Descriptors, g.refusals, c.Logger)
 	if err != nil {
 		g.log.Warn("gossip did not start", "err", err)
 		return nil

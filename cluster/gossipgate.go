@@ -13,13 +13,14 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/refusal"
 )
 
 const (
 	// maxGossipStreams bounds the TCP connections that are being read or answered; with maxGossipStream it bounds their memory to
 	// 16 MiB. A node opens one now and then.
-	maxGossipStreams = 64
+	maxGossipStreams = descriptors.Gossip
 	// maxGossipStreamsPerHost keeps one stranger from taking all.
 	maxGossipStreamsPerHost = 16
 )
@@ -30,6 +31,7 @@ var errGossipFull = errors.New("too many gossip connections")
 type gossipGate struct {
 	*memberlist.NetTransport
 	seal     *gossipSeal
+	slots    int // for TCP connections
 	refusals *refusal.Log
 	packets  chan *memberlist.Packet
 	streams  chan net.Conn
@@ -46,7 +48,7 @@ type gossipGate struct {
 var _ memberlist.NodeAwareTransport = (*gossipGate)(nil)
 
 // openGossip listens on the address of c, and becomes its transport.
-func openGossip(c *memberlist.Config, refusals *refusal.Log, logger *log.Logger) (*gossipGate, error) {
+func openGossip(c *memberlist.Config, limit descriptors.Limit, refusals *refusal.Log, logger *log.Logger) (*gossipGate, error) {
 	seal, err := newGossipSeal(c.SecretKey, c.Label)
 	if err != nil {
 		return nil, err
@@ -57,7 +59,7 @@ func openGossip(c *memberlist.Config, refusals *refusal.Log, logger *log.Logger)
 	}
 	g := &gossipGate{
 		NetTransport: inner, seal: seal, refusals: refusals, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		done: make(chan struct{}), open: make(map[*gossipConn]struct{}),
+		done: make(chan struct{}), open: make(map[*gossipConn]struct{}), slots: limit.Share(maxGossipStreams),
 	}
 	if c.BindPort == 0 {
 		c.BindPort = inner.GetAutoBindPort()
@@ -167,10 +169,10 @@ func (g *gossipGate) admit(raw net.Conn) (*gossipConn, error) {
 	switch {
 	case g.closed:
 		return nil, net.ErrClosed
-	case len(g.open) >= maxGossipStreams:
-		return nil, fmt.Errorf("%w: %d", errGossipFull, maxGossipStreams)
-	case same >= maxGossipStreamsPerHost:
-		return nil, fmt.Errorf("%w: %d from one host", errGossipFull, maxGossipStreamsPerHost)
+	case len(g.open) >= g.slots:
+		return nil, fmt.Errorf("%w: %d", errGossipFull, g.slots)
+	case same >= min(maxGossipStreamsPerHost, g.slots/2):
+		return nil, fmt.Errorf("%w: %d from one host", errGossipFull, same)
 	}
 	g.open[c] = struct{}{}
 	return c, nil

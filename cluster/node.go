@@ -122,7 +122,7 @@ func (n *Node) open() error {
 	if n.advertise == "" {
 		n.advertise = listener.Addr().String()
 	}
-	n.port = newPort(listener, n.identity, n.members.admit, n.log)
+	n.port = newPort(listener, n.cfg.Descriptors, n.identity, n.members.admit, n.log)
 	n.port.refusals.Also = n.cfg.Refused
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/lobby"
 	"github.com/conclave-vault/conclave/cluster/refusal"
 )
@@ -23,9 +24,9 @@ const (
 	// maxPortConns bounds all inbound connections: a few per node are normal.
 	maxPortConns = 1024
 	// maxStrangers bounds those of joining nodes among them, and those of machines that are no members, so that they cannot keep members out.
-	maxStrangers = 32
+	maxStrangers = descriptors.NonMembers
 	// maxHandshakes bounds connections that have not proved anything yet. Hosts of members have so many places, and strangers have so many.
-	maxHandshakes = 128
+	maxHandshakes = descriptors.PeerHandshakes
 	// maxHandshakesPerHost keeps one host from taking all of these with connections that stay silent.
 	maxHandshakesPerHost = 32
 	// maxGreetings bounds the goroutines for them: a connection that has lost its place needs a moment to end.
@@ -45,6 +46,7 @@ const (
 // port is the cluster port: one listener, one accept loop, and a queue for each protocol.
 type port struct {
 	listener net.Listener
+	limit    descriptors.Limit
 	config   *tls.Config
 	identity *identity
 	admit    func(ctx context.Context, proto string, id NodeID, m machine) error
@@ -64,14 +66,17 @@ type port struct {
 	strangers *lobby.Lobby[*trackedConn] // those from elsewhere
 }
 
-func newPort(l net.Listener, i *identity, admit func(context.Context, string, NodeID, machine) error, log *slog.Logger) *port {
+func newPort(
+	l net.Listener, limit descriptors.Limit, i *identity,
+	admit func(context.Context, string, NodeID, machine) error, log *slog.Logger,
+) *port {
 	p := &port{
-		listener: l, config: i.server(), identity: i, admit: admit, log: log,
+		listener: l, limit: limit, config: i.server(), identity: i, admit: admit, log: log,
 		refusals: refusal.New(log, "cluster"), memory: newRaftBudget(),
 		queues: make(map[string]*connQueue), slots: make(chan struct{}, maxGreetings),
 		known: newKnownHosts(), conns: make(map[*trackedConn]struct{}),
-		members:   lobby.New[*trackedConn](maxHandshakes, maxHandshakesPerHost),
-		strangers: lobby.New[*trackedConn](maxHandshakes, maxHandshakesPerHost),
+		members:   lobby.New[*trackedConn](limit.Share(maxHandshakes), maxHandshakesPerHost),
+		strangers: lobby.New[*trackedConn](limit.Share(maxHandshakes), maxHandshakesPerHost),
 	}
 	for _, proto := range []string{protoRaft, protoNode, protoRelay, protoStranger, protoJoin} {
 		p.queues[proto] = newConnQueue(l.Addr())
@@ -106,27 +111,28 @@ func (p *port) serve(ctx context.Context) error {
 			}
 			continue
 		}
+		tracked, err := p.track(conn) // before the next accept, so that a burst cannot hold uncounted descriptors
+		if err != nil {
+			p.refuse(ctx, conn, "", err)
+			_ = conn.Close()
+			<-p.slots
+			continue
+		}
 		handshakes.Go(func() {
 			defer func() { <-p.slots }()
-			p.greet(ctx, conn)
+			p.greet(ctx, tracked)
 		})
 	}
 }
 
 // greet turns a raw connection into a proved one and hands it on, or logs once why not.
-func (p *port) greet(ctx context.Context, raw net.Conn) {
-	tracked, err := p.track(raw)
-	if err != nil {
-		p.refuse(ctx, raw, "", err)
-		raw.Close()
-		return
-	}
+func (p *port) greet(ctx context.Context, tracked *trackedConn) {
 	conn, err := p.prove(ctx, tracked)
 	if err == nil {
 		err = p.queues[conn.proto].put(ctx, p.followed(conn))
 	}
 	if err != nil {
-		p.refuse(ctx, raw, tracked.offer(), cmp.Or(tracked.why(), err))
+		p.refuse(ctx, tracked, tracked.offer(), cmp.Or(tracked.why(), err))
 		linger(tracked)
 	}
 }
@@ -274,8 +280,8 @@ func (p *port) place(t *trackedConn, c *peerConn) (oldest *trackedConn, err erro
 	switch {
 	case t.evicted != nil: // just now
 		return nil, t.evicted
-	case stranger && len(same) >= maxStrangers:
-		return nil, fmt.Errorf("%w: %d from nodes that are not members", errPortFull, maxStrangers)
+	case stranger && len(same) >= p.limit.Share(maxStrangers):
+		return nil, fmt.Errorf("%w: %d from nodes that are not members", errPortFull, len(same))
 	case !stranger && len(same) >= most:
 		oldest = slices.MinFunc(same, byArrival)
 	}

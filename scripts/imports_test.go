@@ -58,7 +58,7 @@ var layers = map[string][]string{
 var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
 	"fsm/release", "fsm/warrant", "vault/files/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
-	"vault/spelling",
+	"vault/spelling", "cluster/descriptors",
 	"vault/files/wholefile", "vault/system",
 }
 

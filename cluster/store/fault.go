@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/space"
 )
 
@@ -93,13 +94,13 @@ func (f *Fault) guard(doing string, do func() error) error {
 	return nil
 }
 
-// refusable is guard for what raft tries again by itself: that there is no space for it is an answer and no failure.
+// refusable is guard for what raft tries again by itself: a lack of space or of descriptors is no failure of the disk.
 func (f *Fault) refusable(leave space.Share, doing string, do func() error) error {
 	if err := f.Err(); err != nil {
 		return err
 	}
 	err := f.write(leave, do)
-	if err == nil || space.Full(err) {
+	if err == nil || space.Full(err) || descriptors.Exhausted(err) {
 		return err
 	}
 	return f.trip(doing, err)

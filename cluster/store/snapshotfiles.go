@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 )
 
 const (
@@ -47,7 +49,7 @@ func OpenSnapshots(dataDir string, retain int, sealer Sealer, log hclog.Logger, 
 			continue
 		}
 		why := s.check(e.Name(), sealer)
-		if errors.Is(why, errUnopened) {
+		if errors.Is(why, errUnopened) || descriptors.Exhausted(why) {
 			return nil, why
 		}
 		if why != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -359,6 +360,21 @@ func TestSnapshotFailuresAreLatched(t *testing.T) {
 				t.Errorf("%v, %v, latched %v", err, open, fault.Err())
 			}
 		})
+	}
+}
+
+func TestALackOfDescriptorsIsNoFailure(t *testing.T) {
+	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE} {
+		for _, inner := range []*failingSnapshots{{create: errno}, {close: errno}} {
+			fault := store.NewFault(nil)
+			sink, err := store.NewSnapshots(inner, store.Checksum{}, fault).Create(1, 1, 1, raft.Configuration{}, 1, nil)
+			if err == nil {
+				err = sink.Close()
+			}
+			if !errors.Is(err, errno) || fault.Err() != nil {
+				t.Errorf("%v, latched %v", err, fault.Err())
+			}
+		}
 	}
 }
 

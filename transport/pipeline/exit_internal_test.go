@@ -92,7 +92,7 @@ func TestNothingIsWrittenLate(t *testing.T) {
 	defer theirs.Close()
 	log := refusal.New(slog.New(slog.DiscardHandler), "api")
 	defer log.Close()
-	c := newPort(nil, log, func(policy.Principal) error { return nil }, nil).admit(ours, "")
+	c := newPort(nil, 0, log, func(policy.Principal) error { return nil }, nil).admit(ours, "")
 	clock := &sleeper{begun: time.Now()}
 	c.exit = newExit(clock, c.late)
 	c.exit.leaves(under(t, clock, 3*time.Second))

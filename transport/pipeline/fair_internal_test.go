@@ -80,7 +80,7 @@ func TestWhatCallsCost(t *testing.T) {
 // TestAFullPortMakesRoom: the identity with most connections loses the one that has been idle for longest.
 func TestAFullPortMakesRoom(t *testing.T) {
 	busy := map[*apiConn]bool{}
-	p := newPort(nil, silent(), everybody, func() map[*apiConn]bool { return busy })
+	p := newPort(nil, 0, silent(), everybody, func() map[*apiConn]bool { return busy })
 	p.proved.all, p.proved.kept = 5, 0
 	var conns []*apiConn
 	connect := func(name string) error {

@@ -1,6 +1,10 @@
 package pipeline
 
-import "time"
+import (
+	"time"
+
+	"github.com/conclave-vault/conclave/cluster/descriptors"
+)
 
 // Limits of the API port, all of them. What strangers can take: maxUnproved connections for handshakeTimeout, and the memory of maxGreetings, each
 // with TLS's own bounds (64 KiB of handshake, 256 KiB of certificates). What clients can take: maxInFlight requests of maxRequest; one
@@ -46,8 +50,8 @@ const (
 	// keptInFlight are for administrators and custodians, and half of them for whoever has fewer than fewCalls: a ceremony needs two or three at once.
 	keptInFlight = maxInFlight / 8
 	fewCalls     = 8
-	// maxConns bounds connections with a finished handshake; a program has one.
-	maxConns = 4096
+	// maxConns bounds connections with a finished handshake; a program has one. See newPort for low limits.
+	maxConns = descriptors.Clients
 	// maxConnsPerClient is for a service with a thousand processes under one name.
 	maxConnsPerClient = maxConns / 4
 	// keptConns are for administrators and custodians, and half of them for whoever has fewer than fewConns.
@@ -63,7 +67,7 @@ const (
 	// shareMemory is how long an identity that has stopped calling still counts among those who share.
 	shareMemory = 5 * time.Second
 	// maxUnproved bounds those that have not finished the handshake, beside maxConns, and maxUnprovedPerHost those of one host.
-	maxUnproved        = 512
+	maxUnproved        = descriptors.Unauthenticated
 	maxUnprovedPerHost = 128
 	// maxGreetings bounds the goroutines for them: a connection that has lost its place ends when the signature that it waits for is made.
 	maxGreetings = 4 * maxUnproved

@@ -81,7 +81,7 @@ func TestAnEndedCallGivesItsPlaceBack(t *testing.T) {
 // TestThePortsPlaces: at the limit and above it, with addresses of many hosts.
 func TestThePortsPlaces(t *testing.T) {
 	var p *port
-	p = newPort(nil, silent(), everybody, func() map[*apiConn]bool { return p.conns }) // none is idle
+	p = newPort(nil, 0, silent(), everybody, func() map[*apiConn]bool { return p.conns }) // none is idle
 	var open []*apiConn
 	from := func(host int) *apiConn {
 		c := p.admit(remoteConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: 1}}, "")

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault"
@@ -46,6 +47,8 @@ type Config struct {
 	Capacity float64
 	// Memory bounds clients' large requests, unread replies and streams together, in bytes; 0: 256 MiB.
 	Memory int
+	// Descriptors is the process's limit, which reduces the number of connections if it is low. Optional.
+	Descriptors descriptors.Limit
 	// Metrics gets the pipeline's numbers.
 	Metrics *prometheus.Registry
 	// Tracer gets the spans of calls, and whoever opened it closes it; nil: tracing is off.
@@ -123,7 +126,7 @@ func (s *Pipeline) Serve(ctx context.Context) error {
 	defer s.refusals.Close()
 	defer s.door.denials.Close()
 	control := s.cfg.Vault.Control
-	p := newPort(s.cfg.Listener, s.refusals, control.Known, s.inFlight.busy)
+	p := newPort(s.cfg.Listener, s.cfg.Descriptors, s.refusals, control.Known, s.inFlight.busy)
 	all, ctx := errgroup.WithContext(ctx)
 	all.Go(func() error {
 		for at, err := control.NextRestriction(ctx, 0); err == nil; at, err = control.NextRestriction(ctx, at) {

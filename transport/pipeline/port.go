@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/lobby"
 	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/fsm"
@@ -33,14 +34,21 @@ type port struct {
 	conns    map[*apiConn]bool // the proved
 }
 
-func newPort(l net.Listener, refusals *refusal.Log, known func(policy.Principal) error, busy func() map[*apiConn]bool) *port {
+// newPort fits the limits into the process's descriptors. One identity never gets more than three quarters of the
+// connections, because users cannot evict those of an administrator.
+func newPort(
+	l net.Listener, limit descriptors.Limit, refusals *refusal.Log,
+	known func(policy.Principal) error, busy func() map[*apiConn]bool,
+) *port {
+	all := limit.Share(maxConns)
 	closed := make(chan struct{})
 	return &port{
 		Listener: l, refusals: refusals, known: known, busy: busy, conns: make(map[*apiConn]bool),
 		greetings: make(chan struct{}, maxGreetings), closed: closed, close: sync.OnceFunc(func() { close(closed) }),
-		unproved: lobby.New[*apiConn](maxUnproved, maxUnprovedPerHost),
+		unproved: lobby.New[*apiConn](limit.Share(maxUnproved), maxUnprovedPerHost),
 		proved: places{
-			what: "connections", all: maxConns, each: maxConnsPerClient, strangers: maxStrangers, kept: keptConns, few: fewConns, of: make(map[fsm.Actor]int),
+			what: "connections", all: all, each: min(maxConnsPerClient, all*3/4), strangers: maxStrangers,
+			kept: limit.Share(keptConns), few: fewConns, of: make(map[fsm.Actor]int),
 		},
 	}
 }

@@ -15,7 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
@@ -79,6 +82,8 @@ type node struct {
 	epochs     epochs
 	fatal      chan error
 
+	descriptors descriptors.Limit
+
 	hung atomic.Pointer[string] // the text of the alert module-hung; nil while no call hangs
 }
 
@@ -88,13 +93,27 @@ func Run(ctx context.Context, cfg config.Config, version string, log *slog.Logge
 	defer func() { n.tracer.Close(ctx) }() // last, so that a slow collector delays nothing else
 	defer n.close()
 	for _, step := range []func(context.Context) error{
-		n.enableHybridTLS, n.openTraces, n.openToken, n.join, n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth,
+		n.readLimit, n.enableHybridTLS, n.openTraces, n.openToken, n.join,
+		n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth,
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	return n.serve(ctx)
+}
+
+// readLimit finds the number of descriptors from which every listener gets its share.
+func (n *node) readLimit(context.Context) (err error) {
+	if n.descriptors, err = descriptors.OfProcess(); err != nil {
+		return fmt.Errorf("reading the limit of open files: %w", err)
+	}
+	if n.descriptors < descriptors.Ample {
+		n.log.Warn("the limit of open files is low, so this node accepts fewer connections; "+
+			"raise it with LimitNOFILE=65536 in the service's unit, or ulimit -n 65536",
+			"limit", uint64(n.descriptors), "connections", n.descriptors.Share(descriptors.Clients))
+	}
+	return nil
 }
 
 // openToken opens the HSM. A node that is about to join makes its keys there now.
@@ -222,7 +241,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	for _, m := range n.membership.Members {
 		cfg.Introduced = append(cfg.Introduced, cluster.Member{ID: cluster.NodeID(m.ID), Addr: m.Addr, Key: m.Key})
 	}
-	cfg.BootClock = bootclock.New()
+	cfg.BootClock, cfg.Descriptors = bootclock.New(), n.descriptors
 	cfg.IntroducedAt = n.membership.Index
 	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
 	cfg.HybridOnly = n.hybridOnly()
@@ -326,7 +345,7 @@ func (n *node) newAPI(l net.Listener) (err error) {
 	n.api = transport.New(pipeline.Config{
 		Node: n.cfg.Node, Vault: n.vault, Listener: l, Certificate: n.shown.now.Load, AllowTLS12: n.cfg.AllowTLS12,
 		Logger: n.log, Capacity: n.cfg.Capacity, Memory: n.cfg.ClientMemoryMiB << 20, Metrics: n.newRegistry(), Tracer: n.tracer,
-		HostCertificates: n.hosts, TangListener: tang,
+		HostCertificates: n.hosts, TangListener: tang, Descriptors: n.descriptors,
 	}, n.answers())
 	return nil
 }
@@ -347,7 +366,8 @@ func (n *node) openHealth(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.health = nodesocket.New(l, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
+	limited := netutil.LimitListener(l, n.descriptors.Share(descriptors.Local))
+	n.health = nodesocket.New(limited, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
 	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.Logs = n.logsTrouble
 	n.health.ServeEpoch(n.replica.State)
