@@ -269,3 +269,11 @@ func BenchmarkClocks(b *testing.B) {
 		})
 	}
 }
+
+// A leader waits by its own constants for leases that another release has granted or holds.
+func TestLeasesAreThoseOfEveryRelease(t *testing.T) {
+	released := lease.Config{D: 3 * time.Second, Long: 10 * time.Second, Available: time.Minute, Rho: 0.1}
+	if lease.Default() != released {
+		t.Errorf("leases are %+v, and released nodes assume %+v", lease.Default(), released)
+	}
+}
