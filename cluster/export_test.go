@@ -54,4 +54,4 @@ func (n *Node) Configured(id NodeID) string {
 func (n *Node) RaftConns() int { return len(n.port.raftConns()) }
 
 // TransferTo hands the leadership to a voter.
-func (n *Node) TransferTo(ctx context.Context, id NodeID) error { return n.handover.handOver(ctx, id) }
+func (n *Node) TransferTo(ctx context.Context, id NodeID) error { return n.transferTo(ctx, id) }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -22,6 +23,9 @@ const (
 	// handoverPeriod is how often a leader looks for a better one, and handoverLooks how many times in a row that must have been fit to lead.
 	handoverPeriod = 5 * time.Second
 	handoverLooks  = 3
+	// escapeLooks is the same for an unfit leader. The two looks are more than a lookPeriod apart, so that a fault
+	// that begins or ends on all nodes at once moves nothing.
+	escapeLooks = 2
 	// A node that has handed over waits before it does so again: the first pause, and the longest. The pause doubles each time that the leadership soon comes back.
 	firstHandoverPause, longestHandoverPause = time.Minute, time.Hour
 )
@@ -37,7 +41,8 @@ type candidacy struct {
 type handover struct {
 	node  *Node
 	looks map[NodeID]int // how many times in a row a node was fit to lead
-	done  handovers
+	// done are the handovers by rank, and escaped those by fitness.
+	done, escaped handovers
 }
 
 func (s *handover) rank() rank {
@@ -45,7 +50,7 @@ func (s *handover) rank() rank {
 	switch m := n.Leases.member(n.cfg.ID); {
 	case m.Witness:
 		return rankWitness
-	case n.cfg.PreferLeader && !m.Withheld: // a drained node is about to be worked on
+	case n.cfg.PreferLeader && !m.Withheld && n.parts.proven(): // a drained node is about to be worked on
 		return rankPreferred
 	}
 	return rankOrdinary
@@ -96,12 +101,15 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 	if table == nil || own == rankPreferred {
 		return nil
 	}
-	standings, voters := n.standings(table), n.Voters()
+	standings, voters, fitness := n.standings(table), n.Voters(), n.MemberFitness()
 	var mu sync.Mutex
 	found := map[NodeID]candidacy{}
 	best := own + 1
 	s.askOthers(ctx, 2*n.timers().Heartbeat, func(ctx context.Context, m Member) {
 		if !slices.Contains(voters, m.ID) || !standings.Votes(m.ID) || !standings.CaughtUp(m.ID) || m.Leaving != 0 {
+			return
+		}
+		if f := fitness[m.ID]; f.DeviceFails || f.grade() > fitness[n.cfg.ID].grade() {
 			return
 		}
 		c, err := ask[candidacy](ctx, n, n.control, m.ID, methodCandidacy, own)
@@ -124,32 +132,81 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 	return fit
 }
 
-// loop hands the leadership over to a better leader when there is one that lasts.
-func (s *handover) loop(ctx context.Context) error {
-	for pause(ctx, handoverPeriod) {
-		seen := map[NodeID]int{}
-		var next NodeID
-		for _, id := range s.better(ctx) {
-			if seen[id] = s.looks[id] + 1; next == "" && seen[id] >= handoverLooks {
-				next = id
+// relief finds the nodes that should take over from this leader because it is unfit, the best first. It relies on the
+// probes alone, because a node whose device fails cannot open a connection to ask.
+func (s *handover) relief(own Fitness) (fit []NodeID) {
+	n := s.node
+	if own.Fit() || !n.IsLeader() {
+		return nil
+	}
+	reports, voters := n.reports(), n.Voters()
+	reports[n.cfg.ID] = linkReport{Fitness: own}
+	for _, id := range voters {
+		r, votes := reports[id], 1
+		for other := range r.Hears {
+			// A new leader needs new connections. Without a majority that can make them, a handover would end all service.
+			if slices.Contains(voters, other) && !reports[other].Fitness.DeviceFails {
+				votes++
 			}
 		}
-		s.looks = seen
-		if next == "" || !s.done.again(time.Now()) {
+		if r.Standing.Votes && r.Fitness.relieves(own) && votes > len(voters)/2 && n.Leases.member(id).Leaving == 0 {
+			fit = append(fit, id)
+		}
+	}
+	slices.SortStableFunc(fit, func(a, b NodeID) int {
+		return cmp.Or(reports[a].Fitness.compare(reports[b].Fitness), cmp.Compare(reports[b].Rank, reports[a].Rank))
+	})
+	return fit
+}
+
+// loop hands the leadership over to a fitter or better leader when there is one that lasts.
+func (s *handover) loop(ctx context.Context) error {
+	for n := s.node; pause(ctx, handoverPeriod); {
+		own := n.Fitness()
+		if fit := s.relief(own); len(fit) > 0 {
+			s.escape(ctx, own, s.lasting(fit, escapeLooks))
 			continue
 		}
-		s.node.log.Info("handing the leadership over to a node that is to have it", "to", string(next))
-		if err := s.handOver(ctx, next); err != nil {
-			s.node.log.Warn("the leadership was not handed over", "to", string(next), "err", err, "again_in", s.done.wait)
+		next := s.lasting(s.better(ctx), handoverLooks)
+		if len(next) == 0 || !s.done.again(time.Now()) {
+			continue
+		}
+		n.log.Info("handing the leadership over to a node that is to have it", "to", string(next[0]))
+		if err := n.transferTo(ctx, next[0]); err != nil {
+			n.log.Warn("the leadership was not handed over", "to", string(next[0]), "err", err, "again_in", s.done.wait)
 		}
 	}
 	return nil
 }
 
-func (s *handover) handOver(ctx context.Context, id NodeID) error {
-	ctx, cancel := context.WithTimeout(ctx, s.node.timers().Election)
-	defer cancel()
-	return s.node.transferTo(ctx, id)
+// lasting counts one look, and returns the candidates that were found by so many looks in a row.
+func (s *handover) lasting(candidates []NodeID, looks int) []NodeID {
+	seen := map[NodeID]int{}
+	for _, id := range candidates {
+		seen[id] = s.looks[id] + 1
+	}
+	s.looks = seen
+	return slices.DeleteFunc(candidates, func(id NodeID) bool { return seen[id] < looks })
+}
+
+// escape hands an unfit node's leadership to the first candidate that takes it. Handovers for a slow disk are spaced,
+// because leading may be what makes a disk slow. A failing device locks other nodes out, and cannot wait.
+func (s *handover) escape(ctx context.Context, own Fitness, candidates []NodeID) {
+	n, spaced := s.node, s.escaped
+	if !spaced.again(time.Now()) && !own.DeviceFails {
+		return
+	}
+	for _, id := range candidates {
+		n.log.Warn("this node is unfit to lead, and hands the leadership over", "to", string(id),
+			"hsm_fails", own.DeviceFails, "fsync", own.DiskLatency)
+		err := n.transferTo(ctx, id)
+		if err == nil || !n.IsLeader() {
+			s.escaped = spaced
+			return
+		}
+		n.log.Warn("the leadership was not handed over", "to", string(id), "err", err)
+		delete(s.looks, id) // an attempt refuses writes, so the next one waits
+	}
 }
 
 // handovers are spaced: the sooner this node leads again, the longer it keeps the leadership.

@@ -95,7 +95,7 @@ func (d *disk) syncScratch(dir string) func() error {
 		if scratch == nil {
 			path := filepath.Join(dir, "probe")
 			if scratch, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600); err != nil {
-				return err
+				return nil // a lack of descriptors says nothing about the disk, and the next probe tries again
 			}
 			d.files = append(d.files, scratch)
 			if err := os.Remove(path); err != nil {

@@ -28,9 +28,7 @@ func SlowDisk(s *cluster.Storage, fsync time.Duration) { s.Stable.(*store).fsync
 func Fsync(s *cluster.Storage) { s.Stable.(*store).sync(1) }
 
 func storageOf(kept *store, snapshots *snapshots) *cluster.Storage {
-	s := &cluster.Storage{Logs: kept, Stable: kept, Snapshots: snapshots}
-	s.Sync = func() error { Fsync(&cluster.Storage{Logs: kept, Stable: kept}); return nil }
-	return s
+	return &cluster.Storage{Logs: kept, Stable: kept, Snapshots: snapshots, Sync: func() error { kept.sync(1); return nil }}
 }
 
 // CopyStorage copies what NewStorage made, as an image of a disk is taken: a process may be at it.

@@ -59,6 +59,11 @@ func TestEachWording(t *testing.T) {
 		"backup-failed":              {func(s reply) { s.Nodes[0].Backup.Error = "refused" }, "n1 failed: refused"},
 		"backup-old":                 {func(s reply) { s.Nodes[0].Backup.At = in(-2*day - time.Second) }, "newer backup"},
 
+		"hsm-failing": {func(s reply) { s.Nodes[1].Fitness = &vaultpb.NodeFitness{DeviceFails: true} }, "comes and goes: n2;"},
+		"disk-slow": {func(s reply) {
+			s.Nodes[1].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(time.Second / 5)}
+		}, "n2 (now 200ms for an fsync)"},
+
 		"network-timers-short":   {func(s reply) { far(s); s.Nodes[0].Network = "lan" }, "50 ms or more away: n1;"},
 		"lease-too-short":        {func(s reply) { far(s); s.FeatureLevel, s.Nodes[0].AcrossSites = 2, true }, "at feature level 2"},
 		"datacenter-mislabelled": {func(s reply) { far(s); s.Nodes[0].Datacenter = "other" }, "same datacenter label: other;"},

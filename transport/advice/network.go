@@ -17,6 +17,7 @@ import (
 func viewsOf(s *vaultpb.StatusReply) (views []topology.View) {
 	for _, n := range s.GetNodes() {
 		v := topology.View{Node: fsm.NodeID(n.GetId()), Setting: n.GetNetwork(), AcrossSites: n.GetAcrossSites()}
+		v.Fitness = map[fsm.NodeID]topology.Fitness{v.Node: fitnessOf(n)}
 		for _, l := range n.GetLinks() {
 			v.Links = append(v.Links, topology.Link{
 				To: fsm.NodeID(l.GetTo()), RoundTrip: l.GetRoundTrip().AsDuration(), Steady: l.GetSteady(), Distant: l.GetDistant(),

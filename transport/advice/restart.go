@@ -13,6 +13,7 @@ import (
 
 // CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
 // waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum) or Sealed.
+// An unfit node may restart even if it stays sealed, unless it is the last that serves. See RestartCaveat.
 // It needs only fields that release 1f413370 reports too, because it is used before the first node is upgraded.
 func CanRestart(s *vaultpb.StatusReply, id string) error {
 	refuse := func(k kind.Kind, why string) error {
@@ -25,7 +26,7 @@ func CanRestart(s *vaultpb.StatusReply, id string) error {
 	if why := quorumWithout(s, id); why != "" {
 		return refuse(kind.Unavailable, why)
 	}
-	if why := staysSealed(s, node); why != "" {
+	if why := staysSealed(s, node); why != "" && (Unfit(node) == "" || servesAlone(s, node)) {
 		return refuse(kind.Sealed, "it would need custodians afterwards, because "+why)
 	}
 	for _, n := range s.GetNodes() {
@@ -35,6 +36,21 @@ func CanRestart(s *vaultpb.StatusReply, id string) error {
 		}
 	}
 	return nil
+}
+
+// RestartCaveat returns a warning for a restart that CanRestart allows only because the node is unfit, or "".
+func RestartCaveat(s *vaultpb.StatusReply, id string) string {
+	if why := staysSealed(s, nodeNamed(s, id)); why != "" {
+		return fmt.Sprintf("node %s may need custodians afterwards, because %s", id, why)
+	}
+	return ""
+}
+
+// servesAlone reports whether a node is unsealed, and no dependable node would serve without it.
+func servesAlone(s *vaultpb.StatusReply, node *vaultpb.NodeStatus) bool {
+	return !node.GetSealed() && !slices.ContainsFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool {
+		return n != node && dependable(n) && n.GetStanding() == fsm.StandingServing.String()
+	})
 }
 
 func nodeNamed(s *vaultpb.StatusReply, id string) *vaultpb.NodeStatus {
@@ -50,8 +66,12 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 	if leader == nil || s.GetLeaderless() != "" {
 		return "the cluster has no leader"
 	}
+	term := leader.GetTerm()
+	if leader.GetRole() == "unreachable" && Unfit(leader) != "" { // it still leads, but accepts no connection for a status
+		term = nodeNamed(s, s.GetNode()).GetTerm()
+	}
 	var others []*vaultpb.NodeStatus
-	voters, missing := 0, []string{}
+	voters, missing, sick := 0, []string{}, ""
 	for _, n := range s.GetNodes() {
 		if !n.GetVoter() {
 			continue
@@ -59,7 +79,9 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 		voters++
 		switch {
 		case n.GetId() == id:
-		case n.GetRole() == "unreachable", n.GetTerm() != leader.GetTerm(), n.GetStanding() == "no lease":
+		case !dependable(n):
+			sick += fmt.Sprintf("; node %s does not count, because %s", n.GetId(), Unfit(n))
+		case n.GetRole() == "unreachable", n.GetTerm() != term, n.GetStanding() == "no lease":
 			missing = append(missing, n.GetId())
 		default:
 			others = append(others, n)
@@ -69,7 +91,7 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 	if left > voters/2 {
 		return ""
 	}
-	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1)
+	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1) + sick
 	if len(missing) > 0 {
 		why += "; not in contact with the leader: " + strings.Join(missing, ", ")
 	}
@@ -107,6 +129,8 @@ func staysSealed(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) string {
 		return "it is sealed already"
 	case len(keepersOf(s, n)) == 0:
 		return "no unsealed node holds its restart key (see: conclave help restart)"
+	case !slices.ContainsFunc(keepersOf(s, n), func(id string) bool { return dependable(nodeNamed(s, id)) }):
+		return "only unfit nodes hold its restart key"
 	}
 	return ""
 }

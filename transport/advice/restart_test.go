@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -185,6 +186,42 @@ func TestCanRestart(t *testing.T) {
 		c.change(s.GetNodes())
 		if err := advice.CanRestart(s, "0"); kind.ExitCode(err) != c.exit {
 			t.Errorf("%s: %v, want exit code %d", name, err, c.exit)
+		}
+	}
+}
+
+func TestCanRestartWeighsFitness(t *testing.T) {
+	type nodes = []*vaultpb.NodeStatus
+	slow, failing := &vaultpb.NodeFitness{DiskSlow: true}, &vaultpb.NodeFitness{DeviceFails: true}
+	stalled := &vaultpb.NodeFitness{DiskSlow: true, DiskStalled: true}
+	seal := func(n *vaultpb.NodeStatus) { n.Sealed, n.Standing = true, "sealed" }
+	for name, c := range map[string]struct {
+		change  func(nodes) // node 2 leads, and is to restart
+		refusal string
+		caveat  bool
+	}{
+		"another disk is slow":    {change: func(n nodes) { n[1].Fitness = slow }},
+		"another disk is stalled": {change: func(n nodes) { n[1].Fitness = stalled }, refusal: "its disk is stalled"},
+		"another HSM fails":       {change: func(n nodes) { n[1].Fitness = failing }, refusal: "its HSM is failing"},
+		"its own disk is stalled": {change: func(n nodes) { n[2].Fitness = stalled }},
+		"its own HSM is lost":     {change: func(n nodes) { n[2].Fitness = failing; seal(n[2]) }, caveat: true},
+		"it accepts no connection": {change: func(n nodes) {
+			n[0].Term, n[1].Term, n[2].Role, n[2].Fitness = 7, 7, "unreachable", failing
+		}},
+		"it is sick, but needed to vote": {
+			change: func(n nodes) { n[2].Fitness, n[1].Role = failing, "unreachable" }, refusal: "1 of 3 voters"},
+		"it is sick, but the last to serve": {
+			change: func(n nodes) { n[2].Fitness = slow; seal(n[0]); seal(n[1]) }, refusal: "would need custodians"},
+	} {
+		s := healthyPods(3).status()
+		s.Node = "0"
+		c.change(s.GetNodes())
+		err := advice.CanRestart(s, "2")
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%s: %v, want %q", name, err, c.refusal)
+		}
+		if caveat := advice.RestartCaveat(s, "2"); err == nil && (caveat != "") != c.caveat {
+			t.Errorf("%s: the caveat is %q", name, caveat)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,7 @@ func trouble(text func(*vaultpb.NodeStatus) string, remedy string) func(*vaultpb
 }
 
 // Some of these are notices in alert.Rules. They stay among the warnings of the status, because programs read them there.
-var wordings = append([]wording{
+var wordings = slices.Concat([]wording{
 	{condition: "master-missing",
 		cluster: always("there is no master key yet, so no key can be created or used; custodians generate it with: " +
 			"conclave ceremony host NAME… --threshold K, or: conclave ceremony generate")},
@@ -73,7 +74,7 @@ var wordings = append([]wording{
 		return fmt.Sprintf("the latest backup of node %s failed: %s", n.GetId(), n.GetBackup().GetError())
 	}},
 	{condition: "backup-old", cluster: oldBackup},
-}, networkWordings...)
+}, fitnessWordings, networkWordings)
 
 // Condition is a row of alert.Rules that holds, and what the status says about it.
 type Condition struct {

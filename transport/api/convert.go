@@ -94,6 +94,17 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 		AnchorTrouble: n.AnchorTrouble,
 		TangAddr:      n.TangAddr,
 		Seal:          string(n.Seal), Network: n.Network.Setting, AcrossSites: n.Network.AcrossSites, Links: each(n.Network.Links, nodeLinkToPB),
+		Fitness: fitnessToPB(n.Fitness),
+	}
+}
+
+func fitnessToPB(f *topology.Fitness) *vaultpb.NodeFitness {
+	if f == nil {
+		return nil
+	}
+	return &vaultpb.NodeFitness{
+		DiskLatency: period(f.DiskLatency), DiskSlow: f.DiskSlow, DiskStalled: f.DiskStalled, DeviceFails: f.DeviceFails,
+		RelayedLinks: f.RelayedLinks,
 	}
 }
 

@@ -49,6 +49,7 @@ func conversions() map[string]conversion {
 	budget, approval, path := filled[fsm.Budget](), filled[fsm.Approval](), filled[topology.Link]()
 	effect, link, destruction, receipt := filled[fsm.ClassEffect](), filled[fsm.Link](), filled[fsm.Destruction](), filled[fsm.Receipt]()
 	uses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
+	fitness := filled[topology.Fitness]()
 	inUse := fsm.Uses{Limit: *limit, KnownSince: uses.KnownSince, Versions: []fsm.VersionUses{uses.Versions[0]}}
 	inUse.Versions[0].Version = version.Version
 	calendar := fsm.Calendar{NextRotation: version.CreatedAt, Versions: slices.Repeat([]fsm.Period{{Originator: version.CreatedAt, Recipient: version.ChangedAt}}, len(key.Versions))}
@@ -95,6 +96,7 @@ func conversions() map[string]conversion {
 			map[string][]string{"hsm_library": {"Library"}, "across_sites": {"Network"}, "links": {"Network"}},
 			map[string]string{"Keeps": "restart_keepers of the other nodes", "Alerts": "the status has those that the caller may see",
 				"Notices": "among the alerts of the status"}},
+		"fitness":   {fitness, func() proto.Message { return fitnessToPB(fitness) }, nil, nil},
 		"node link": {path, func() proto.Message { return nodeLinkToPB(*path) }, nil, nil},
 		"node": {node, func() proto.Message { return nodeToPB(*node) }, map[string][]string{
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},

@@ -78,6 +78,7 @@ func (n *node) gauges(p metrics.Scrape) {
 	}
 
 	n.alertGauges(p)
+	n.fitnessGauges(p)
 
 	keys, dates := s.CountKeys(), s.Schedule()
 	worn := dates.CountWorn(maxWorn)
@@ -112,6 +113,18 @@ func (n *node) gauges(p metrics.Scrape) {
 	p.Gauge("conclave_disk_free_bytes", "Free space on the disk of the data directory.", float64(disk.Free))
 	p.Gauge("conclave_disk_size_bytes", "Size of the disk of the data directory.", float64(disk.Total))
 	p.Gauge("conclave_disk_time_left_seconds", "Time until the disk is so full that new keys are refused; +Inf if it is not known to fill.", left)
+}
+
+// fitnessGauges cover the other members too, because a node whose HSM fails cannot be scraped.
+func (n *node) fitnessGauges(p metrics.Scrape) {
+	for id, f := range n.cluster.MemberFitness() {
+		p.Gauge("conclave_member_fsync_seconds", "Time of an fsync on a member's disk, over the last half minute; 0 if unknown.",
+			f.DiskLatency.Seconds(), "member", string(id))
+		for part, is := range map[string]bool{"disk": f.DiskSlow, "hsm": f.DeviceFails, "link": f.RelayedLinks > 0} {
+			p.Flag("conclave_member_unfit", "1 if a member's disk is slow, its HSM fails, or one of its links is relayed.",
+				is, "member", string(id), "part", part)
+		}
+	}
 }
 
 // restrictionGauges say what is not yet in force, and for how long this node could do without the others.

@@ -20,5 +20,9 @@ func (n *node) network() topology.View {
 			Silent: l.Silent, Via: fsm.NodeID(l.Via),
 		})
 	}
+	v.Fitness = map[fsm.NodeID]topology.Fitness{}
+	for id, f := range n.cluster.MemberFitness() {
+		v.Fitness[fsm.NodeID(id)] = topology.Fitness(f)
+	}
 	return v
 }

@@ -245,6 +245,7 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	cfg.IntroducedAt = n.membership.Index
 	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
 	cfg.HybridOnly = n.hybridOnly()
+	cfg.DeviceLosses = func() uint64 { return n.vault.Seal.Losses() }
 	return cfg, nil
 }
 

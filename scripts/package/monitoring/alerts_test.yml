@@ -341,6 +341,8 @@ tests:
     input_series:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="hsm-failing"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="disk-slow"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-held"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-held"}', values: 1+0x5}
@@ -375,6 +377,8 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
+          - {labels: '{alertname="ConclaveHsmFailing"}', value: 1}
+          - {labels: '{alertname="ConclaveDiskSlow"}', value: 1}
           - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}
           - {labels: '{alertname="ConclaveKeysHeld"}', value: 1}
           - {labels: '{alertname="ConclaveDestructionHeld"}', value: 1}

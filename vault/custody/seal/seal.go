@@ -45,6 +45,7 @@ type Keeper struct {
 	unsealedAt atomic.Uint64         // index at which this process reported its unseal; 0 while sealed
 	generation atomic.Uint32         // of the master that it has open
 	loss       atomic.Pointer[error] // why the token sealed itself, until the next unseal or seal order
+	losses     atomic.Uint64
 
 	unsealing *semaphore.Weighted // one seal, unseal or restore at a time
 	gathering gathering           // shares for the open unseal ceremony; whoever holds unsealing touches it
@@ -326,6 +327,7 @@ func (k *Keeper) noticeLossLocked() {
 	if !errors.Is(err, hsm.ErrSealed) {
 		return
 	}
+	k.losses.Add(1)
 	k.loss.Store(&err)
 	k.unsealedAt.Store(0)
 	k.log.Error("the HSM has no master any more; this node is sealed, check the HSM. If the node stays sealed when it is back, unseal "+
@@ -340,6 +342,9 @@ func (k *Keeper) noticeLossLocked() {
 		})
 	}
 }
+
+// Losses counts how often the token has lost its master key in this process.
+func (k *Keeper) Losses() uint64 { return k.losses.Load() }
 
 // SealedBy says in a few words why this node is sealed, if nobody ordered it; empty: it is not, or somebody did.
 func (k *Keeper) SealedBy() string {

@@ -158,6 +158,10 @@ var Rules = []Rule{
 	{Name: ModuleHung, Severity: Critical,
 		Why: "it cannot use keys or accept connections until the call returns or the node restarts", Next: "conclave help devices",
 		what: func(f Facts) string { return f.Hung }},
+	{Name: HSMFailing, Severity: Critical, Cluster: true,
+		Why: "that node cannot reliably use keys or accept connections", Next: "conclave help monitoring", what: failingHSMs},
+	{Name: DiskSlow, Severity: Warning, Cluster: true,
+		Why: "revocations and elections may have to wait for that disk", Next: "conclave help monitoring", what: slowDisks},
 	{Name: "tree-differs", Severity: Critical, Why: "a disk is damaged, or somebody has changed a log", Next: "conclave log verify",
 		what: func(f Facts) string {
 			return when(f.OtherTree, "the node's lifecycle log differs from that of the other nodes")

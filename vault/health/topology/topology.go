@@ -22,6 +22,8 @@ type View struct {
 	Wait    time.Duration `cbor:"wait"`
 	LowWait time.Duration `cbor:"low_wait"`
 	Links   []Link        `cbor:"links"` // to each other member
+	// Fitness is the node's own, and that of each member that answers its probes.
+	Fitness map[fsm.NodeID]Fitness `cbor:"fitness,omitempty"`
 }
 
 // Values of the setting network.

@@ -124,6 +124,8 @@ type NodeStatus struct {
 	// Seal and Network are empty for a node of release 0.3 or older.
 	Seal    seal.Mode     `cbor:"seal,omitempty"`
 	Network topology.View `cbor:"network"`
+	// Fitness is added by the node that was asked, from the views of all nodes; nil if it is unknown.
+	Fitness *topology.Fitness `cbor:"-"`
 	// Backup is nil where the node makes none.
 	Backup   *BackupStatus `cbor:"backup,omitempty"`
 	InRoster bool          `cbor:"-"` // by the state of the node that was asked
@@ -387,7 +389,15 @@ func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disow
 		}
 		return answer
 	})
+	var views []topology.View
+	for _, n := range all {
+		views = append(views, n.Network)
+	}
+	fitness := topology.FitnessIn(views)
 	for i := range all {
+		if f := fitness[all[i].ID]; f != (topology.Fitness{}) {
+			all[i].Fitness = &f
+		}
 		for _, keeper := range all {
 			if slices.Contains(keeper.Keeps, all[i].ID) {
 				all[i].RestartKeepers = append(all[i].RestartKeepers, keeper.ID)

@@ -14,6 +14,8 @@ func nodeCanRestart(e *cli.Env) *cobra.Command {
 		Use: "can-restart NODE", Short: "Check that a node can restart without an outage or custodians", Args: cobra.ExactArgs(1),
 		Long: `Check that the cluster keeps its quorum without the node, that the other nodes will unseal it again,
 and that it does not hold the only restart key of a node that is down.
+A voter with a failing HSM or a stalled disk does not count. A node whose own HSM or disk is sick may restart whenever
+the others can do without it, with a warning if it may stay sealed.
 The answer holds only for this moment, and does not stop anyone else from restarting another node. Restart one node at a time. See:
 conclave help upgrade.
 
@@ -25,6 +27,9 @@ Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no nod
 			}
 			if err := advice.CanRestart(reply, args[0]); err != nil {
 				return err
+			}
+			if caveat := advice.RestartCaveat(reply, args[0]); caveat != "" {
+				e.Say("warning: %s", caveat)
 			}
 			return e.PrintText(cli.Object{{Name: "node", Value: args[0]}, {Name: "can_restart", Value: true}}, "node "+args[0]+" can restart now\n")
 		}),

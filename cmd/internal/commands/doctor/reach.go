@@ -206,6 +206,9 @@ func witness(n *vaultpb.NodeStatus) bool { return n.GetStanding() == fsm.Standin
 
 func (c *checkup) one(ctx context.Context, n *vaultpb.NodeStatus, patience time.Duration) Result {
 	name := "node " + n.GetId()
+	if why := advice.Unfit(n); why != "" {
+		return warn(name, why, "read its log, and see: conclave help monitoring")
+	}
 	if witness(n) && n.GetError()+n.GetDiskTrouble() != "" {
 		return warn(name, quote.Line(or(n.GetError(), n.GetDiskTrouble())), "on the witness's machine: conclave health --config FILE")
 	}
