@@ -47,7 +47,7 @@ func (n *Node) call(ctx context.Context, to NodeID, req *callRequest) ([]byte, e
 	if len(req.Payload) > MaxMessageBytes {
 		return nil, fmt.Errorf("%w: call of %d bytes, at most %d", ErrTooLarge, len(req.Payload), MaxMessageBytes)
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout+n.CommitTime())
 	defer cancel()
 	if _, err := n.running(); err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -48,6 +49,11 @@ func (n *Node) Configured(id NodeID) string {
 		}
 	}
 	return ""
+}
+
+// ElectionTimeout is the one that raft has now.
+func (n *Node) ElectionTimeout() time.Duration {
+	return n.raft.Load().ReloadableConfig().ElectionTimeout
 }
 
 // RaftConns is how many connections the node has admitted for raft.

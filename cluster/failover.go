@@ -94,6 +94,7 @@ func (f *failover) chosen(silence time.Duration) bool {
 		return false
 	}
 	own, voters, votes := linkReport{Term: n.Term(), Standing: standing, Rank: n.handover.rank()}, len(n.Voters()), 1
+	own.Fitness = n.Fitness()
 	n.links.mu.Lock()
 	defer n.links.mu.Unlock()
 	for id, p := range n.links.peers {
@@ -115,10 +116,11 @@ func (f *failover) chosen(silence time.Duration) bool {
 	return votes > voters/2
 }
 
-// compare orders candidates by their logs, as voters do, and then by rank.
+// compare orders candidates by their logs, as voters do, and then by fitness and rank.
 func (r linkReport) compare(other linkReport) int {
 	a, b := r.Standing.Last, other.Standing.Last
-	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index), cmp.Compare(r.Rank, other.Rank))
+	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index),
+		other.Fitness.compare(r.Fitness), cmp.Compare(r.Rank, other.Rank))
 }
 
 // header names this node in a message of raft.

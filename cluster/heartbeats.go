@@ -12,6 +12,7 @@ var errNoHeartbeat = errors.New("the follower has not answered within the heartb
 
 // heartbeats gives a leader across sites more time than raft's LeaderLeaseTimeout, which is fixed when raft starts and is about one round
 // trip there. It sends raft's heartbeats in the background, and reports success while the follower has answered within Timers.Heartbeat.
+// A new leader gets the same help while a follower's disk may still be busy with the election.
 //
 // Raft uses these answers only to decide when to step down, and for VerifyLeader. Neither commits, nor leases, nor ReadIndex rest on them.
 type heartbeats struct {
@@ -25,7 +26,8 @@ type heartbeats struct {
 }
 
 type contact struct {
-	answered time.Time // or when the term's first message was sent
+	began    time.Time // when the term's first message was sent
+	answered time.Time // or began
 	busy     bool      // a heartbeat is under way
 }
 
@@ -34,7 +36,8 @@ func (h *heartbeats) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) error {
 	timers, c := h.timers(), h.contact(id, q.Term)
-	if !heartbeat(q) || !timers.acrossSites() {
+	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
+	if !heartbeat(q) || !timers.acrossSites() && !settling {
 		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
 	}
 	h.mu.Lock()
@@ -44,7 +47,7 @@ func (h *heartbeats) AppendEntries(
 		request := *q
 		h.sending.Go(func() { h.heartbeat(id, addr, &request, c) })
 	}
-	if time.Since(c.answered) > timers.Heartbeat {
+	if time.Since(c.answered) > timers.Heartbeat && !settling {
 		return errNoHeartbeat
 	}
 	*r = raft.AppendEntriesResponse{Term: q.Term, Success: true}
@@ -65,7 +68,7 @@ func (h *heartbeats) contact(id raft.ServerID, term uint64) *contact {
 		h.term, h.contacts = term, make(map[raft.ServerID]*contact)
 	}
 	if h.contacts[id] == nil {
-		h.contacts[id] = &contact{answered: time.Now()}
+		h.contacts[id] = &contact{began: time.Now(), answered: time.Now()}
 	}
 	return h.contacts[id]
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -140,7 +141,7 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 		return
 	}
 	elected := n.cfg.Clock.Now() // after the election, so waiting from here is never too short
-	ctx, cancel := context.WithTimeout(ctx, n.timers().Election)
+	ctx, cancel := n.duringTerm(ctx, term)
 	defer cancel()
 	if err := n.Barrier(ctx); err != nil {
 		return // the next tick tries again, if this node still leads
@@ -157,6 +158,19 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 	table.Lengths(n.Leases.lengths())
 	n.tenure.Store(table)
 	n.log.Info("leading", "term", term)
+}
+
+// duringTerm returns a context that ends soon after this node stops leading in a term. A barrier has no other limit: a
+// new one would only queue behind the same disks.
+func (n *Node) duringTerm(ctx context.Context, term uint64) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		defer cancel()
+		for pause(ctx, leaderRetry) && !n.deposed(term) {
+		}
+	})
+	return ctx, func() { cancel(); watch.Wait() }
 }
 
 func names(ids []NodeID) []string {

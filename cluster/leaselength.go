@@ -78,7 +78,7 @@ func (l *Leases) lengthLoop(ctx context.Context) error {
 		if !wanted {
 			continue
 		}
-		within, cancel := context.WithTimeout(ctx, changeTimeout)
+		within, cancel := context.WithTimeout(ctx, changeTimeout+l.node.CommitTime())
 		err := l.cfg.ChangeLease(within, change)
 		cancel()
 		if err != nil {

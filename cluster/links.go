@@ -45,6 +45,7 @@ type linkReport struct {
 	Standing Standing
 	Rank     rank
 	Fitness  Fitness
+	Fsync    time.Duration // see parts.fsync
 }
 
 // links probes every other member on a direct connection. It needs no leader, and nothing that it learns has authority over a lease.
@@ -227,7 +228,7 @@ func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport]
 	standing, err := standingOf(n)
 	report := linkReport{
 		Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank(),
-		Fitness: n.Fitness(),
+		Fitness: n.Fitness(), Fsync: n.parts.fsync(),
 	}
 	return answered(ctx, report, err)
 }

@@ -51,6 +51,7 @@ type Node struct {
 	transport atomic.Pointer[raftTransport]
 	transfer  transfer
 	throttle  throttle
+	elections elections
 	parts     parts
 
 	Gossip *Gossip
@@ -249,7 +250,8 @@ func (n *Node) handOver(ctx context.Context) {
 	if !n.IsLeader() || len(n.Voters()) < 2 || n.disk.fault.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.timers().Heartbeat) // it spares the others an election, and must not take longer than one
+	// It spares the others an election, and must not take longer than one.
+	ctx, cancel := context.WithTimeout(ctx, n.timers().Heartbeat+commitFsyncs*n.quorumFsync(0))
 	defer cancel()
 	if err := n.StepDown(ctx); err != nil {
 		n.log.Debug("leadership was not handed over", "err", err)

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// enqueueTimeout bounds how long an entry waits until raft takes it: it is longer than any pause of a healthy disk, and it ends
-// the goroutine that waits for a stuck one.
-const enqueueTimeout = 5 * time.Second
+// enqueueTime bounds how long an entry waits until raft takes it: it is longer than any pause of a working disk, and it
+// ends the goroutine that waits for a stuck one.
+func (n *Node) enqueueTime() time.Duration { return 5*time.Second + commitFsyncs*n.parts.fsync() }
 
 // Propose appends data to the log and returns its index and what the FSM answered. It works on the leader only, else the error
 // is ErrNotLeader. ErrOutcomeUnknown says that the entry may still be committed; ErrNotLeader, ErrBusy, ErrTooLarge and
@@ -20,7 +20,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (index uint64, response
 	if len(data) > MaxEntryBytes {
 		return 0, nil, fmt.Errorf("%w: entry of %d bytes, at most %d", ErrTooLarge, len(data), MaxEntryBytes)
 	}
-	future, err := n.ask(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, enqueueTimeout) })
+	future, err := n.ask(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, n.enqueueTime()) })
 	if err != nil {
 		return 0, nil, err
 	}
@@ -31,7 +31,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (index uint64, response
 
 // Barrier returns when everything committed before it is applied on this node, which must lead.
 func (n *Node) Barrier(ctx context.Context) error {
-	_, err := n.ask(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(enqueueTimeout) })
+	_, err := n.ask(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(n.enqueueTime()) })
 	return err
 }
 
@@ -59,6 +59,9 @@ func (n *Node) Alive(ctx context.Context) error {
 	r, err := n.running()
 	if err != nil {
 		return err
+	}
+	if n.parts.fitness().DiskSlow && n.disk.fault.Waiting() > 0 && n.disk.stuck() == nil {
+		return nil // the loop is waiting for a disk that works, and a restart would not help
 	}
 	// One question at a time: those that a stuck loop never answers must not pile up.
 	select {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// raftIOTimeout bounds one message between nodes, its time on the receiver's disk included. Snapshots get more, by size.
+	// raftIOTimeout bounds one message between nodes, plus raftDiskTime on a slow disk. Snapshots get more, by size.
 	raftIOTimeout = 5 * time.Second
 	// raftConnsPerNode is raft's pool: one for entries, one for heartbeats, one spare. A pipeline keeps its connection.
 	raftConnsPerNode = 3
@@ -28,7 +28,7 @@ type engine struct {
 
 // startRaft restores the FSM from the latest snapshot, and starts raft. ctx bounds raft's connections.
 func (n *Node) startRaft(ctx context.Context) (*engine, error) {
-	stream := newRaftStream(ctx, n.port.queues[protoRaft], n.advertise, n.dialRaft)
+	stream := newRaftStream(ctx, n.port.queues[protoRaft], n.advertise, n.dialRaft, n.raftDiskTime)
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider:   addressBook{n},
 		Logger:                  (&bridge{log: n.log, mute: "failed to decode incoming command"}).logger("raft-net"), // raftConn says to whom

@@ -47,6 +47,9 @@ type raftTransport struct {
 	match func(*raft.AppendEntriesRequest)
 
 	beat atomic.Pointer[time.Time] // when a heartbeat was last answered beside raft's main loop
+
+	preVote   atomic.Pointer[raft.RequestPreVoteRequest] // of this node's latest round; raft shares it among the voters
+	candidate string                                     // the last server that asked for a vote; only screen uses it
 }
 
 // SetHeartbeatHandler implements raft.Transport, and drops the handler. It would change raft's term and role beside raft's main loop, and
@@ -100,7 +103,7 @@ func (t *raftTransport) screen(ctx context.Context, behind func() bool) {
 		if rpc.Reader != nil {
 			rpc.RespChan = afterSnapshot(ctx, rpc)
 		}
-		if t.refuse(rpc) || behind() && refuseVote(rpc) {
+		if t.refuse(rpc) || (behind() || t.disturbs(rpc)) && refuseVote(rpc) {
 			continue
 		}
 		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
@@ -296,6 +299,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q
 	if t.abstains() {
 		return errAbstains
 	}
+	_ = t.node.fitTimers() // in time for the next round, however short this one is; the loops report an error
 	err := t.untilAlive(func() error { return t.NetworkTransport.RequestVote(id, addr, q, r) })
 	if err == nil {
 		err = t.answered(id, q.Term, r.Term)
@@ -305,6 +309,17 @@ func (t *raftTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *raftTransport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+	for t.preVote.Store(q); ; *r = (raft.RequestPreVoteResponse{}) {
+		err := t.preVoteOnce(id, addr, q, r)
+		if decided := err == nil && (r.Granted || r.Term > q.Term); decided || !t.asksAgain(q) {
+			return err
+		}
+	}
+}
+
+func (t *raftTransport) preVoteOnce(
+	id raft.ServerID, addr raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse,
+) error {
 	if t.abstains() {
 		return errAbstains
 	}
@@ -390,10 +405,10 @@ type dialError struct {
 func (e *dialError) Error() string { return string(e.to) + ": " + e.cause.Error() }
 func (e *dialError) Unwrap() error { return e.cause }
 
-// follows reports whether this node is a follower in a term.
+// follows reports whether this node is a follower in a term, which it may still be writing to its disk.
 func (n *Node) follows(term uint64) bool {
 	r, err := n.running()
-	return err == nil && r.State() == raft.Follower && r.CurrentTerm() == term
+	return err == nil && r.State() == raft.Follower && n.term() == term
 }
 
 // deposed reports whether this node has stopped leading in a term.

@@ -189,7 +189,7 @@ func (n *Node) reconcile(ctx context.Context, seen *constancy) error {
 	if c.kind == addNonvoter {
 		table.Recount(string(nodeOf(c.server.ID)))
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout+n.CommitTime())
 	defer cancel()
 	if c.kind == stepDown {
 		return n.StepDown(ctx)

@@ -95,7 +95,8 @@ func (l *Leases) renewLoop(ctx context.Context) error {
 		if disputed := errors.Is(err, lease.ErrDisputed) || errors.Is(err, lease.ErrOutvoted); disputed || err == nil {
 			l.disputed.Store(disputed)
 		}
-		if l.unheard.tooLong(l.node.IsLeader(), errors.Is(err, lease.ErrNoEvidence), 16*l.node.patience()) {
+		limit := 16*l.node.patience() + l.node.CommitTime() // a voter is evidence only once it has caught up
+		if l.unheard.tooLong(l.node.IsLeader(), errors.Is(err, lease.ErrNoEvidence), limit) {
 			l.log.Warn("this node leads, and the others do not reach it: is its cluster port behind a firewall? It hands the leadership over, because nobody else can get a lease")
 			l.node.handOver(ctx)
 		}

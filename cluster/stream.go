@@ -16,15 +16,16 @@ type raftStream struct {
 	*connQueue
 	advertise raft.ServerAddress
 	dial      func(ctx context.Context, to raft.Server) (net.Conn, error)
+	diskTime  func(NodeID) time.Duration
 
 	ctx    context.Context // ends with the stream; raft's Dial has none of its own
 	cancel context.CancelFunc
 }
 
 func newRaftStream(ctx context.Context, q *connQueue, advertise string,
-	dial func(context.Context, raft.Server) (net.Conn, error),
+	dial func(context.Context, raft.Server) (net.Conn, error), diskTime func(NodeID) time.Duration,
 ) *raftStream {
-	s := &raftStream{connQueue: q, advertise: raft.ServerAddress(advertise), dial: dial}
+	s := &raftStream{connQueue: q, advertise: raft.ServerAddress(advertise), dial: dial, diskTime: diskTime}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
 }
@@ -48,7 +49,10 @@ func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	if err != nil {
 		return nil, &dialError{address, err}
 	}
-	return &outboundConn{Conn: followRaft(conn), forget: context.AfterFunc(s.ctx, func() { conn.Close() })}, nil
+	return &outboundConn{
+		Conn: followRaft(conn), forget: context.AfterFunc(s.ctx, func() { _ = conn.Close() }),
+		diskTime: func() time.Duration { return s.diskTime(nodeOf(to.ID)) },
+	}, nil
 }
 
 // shut ends every connection that raft holds.
@@ -57,9 +61,24 @@ func (s *raftStream) shut() {
 	s.Close()
 }
 
+// outboundConn extends raft's deadlines by the time that the peer's disk needs. Raft's own timeout cannot be reloaded.
 type outboundConn struct {
 	net.Conn
-	forget func() bool // by the stream
+	forget   func() bool // by the stream
+	diskTime func() time.Duration
+}
+
+func (c *outboundConn) SetDeadline(t time.Time) error     { return c.Conn.SetDeadline(c.extend(t)) }
+func (c *outboundConn) SetReadDeadline(t time.Time) error { return c.Conn.SetReadDeadline(c.extend(t)) }
+func (c *outboundConn) SetWriteDeadline(t time.Time) error {
+	return c.Conn.SetWriteDeadline(c.extend(t))
+}
+
+func (c *outboundConn) extend(t time.Time) time.Time {
+	if t.IsZero() {
+		return t
+	}
+	return t.Add(c.diskTime())
 }
 
 func (c *outboundConn) Close() error {

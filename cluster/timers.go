@@ -90,7 +90,7 @@ func (n *Node) extent() (distance, NodeID) {
 // AcrossSites reports whether this node uses the longer timers now.
 func (n *Node) AcrossSites() bool { return n.timers().acrossSites() }
 
-// timers are those that this node uses now.
+// timers are those that fit the distance. Slow disks and failed elections change only raftTimers.
 func (n *Node) timers() Timers {
 	switch {
 	case n.cfg.Timers != Timers{}:
@@ -122,6 +122,11 @@ func (n *Node) raftTimers() Timers {
 	if n.cfg.Timers == (Timers{}) {
 		// Raft cannot reload this one, and it must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
 		t.LeaderLease = LAN().Heartbeat
+	}
+	if longer := n.electionTimeout(); longer > t.Election {
+		// Heartbeats wait for no disk. But raft restarts a running election timer only when Heartbeat falls, and must do
+		// so when the usual timeout returns.
+		t.Election, t.Heartbeat = longer, t.Heartbeat+time.Nanosecond
 	}
 	switch {
 	case n.behind.Load():

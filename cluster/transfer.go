@@ -27,13 +27,13 @@ type transfer struct {
 }
 
 // transferTo hands the leadership to a voter, or to any voter if the name is empty. It returns nil once this node has stopped leading.
-// Each of its two phases takes at most an election timeout.
+// Each of its two phases takes at most an election timeout, plus the time that the disks need.
 func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 	r, err := n.running()
 	if err != nil {
 		return err
 	}
-	term, limit := r.CurrentTerm(), n.timers().Election
+	term, limit := r.CurrentTerm(), n.timers().Election+2*n.CommitTime()
 	if n.deposed(term) || !n.transfer.active.CompareAndSwap(false, true) {
 		return ErrNotLeader
 	}
@@ -75,11 +75,14 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 }
 
 // successor returns a voter that has answered lately and has the log up to last; the zero value if there is none. If a name is given, only
-// that voter is considered. Voters take turns, so that two unfit leaders do not hand over to each other without end.
+// that voter is considered. The fittest comes first. Equally fit voters take turns, so that two leaders do not hand over
+// to each other without end.
 func (n *Node) successor(name NodeID, term, last uint64) raft.Server {
 	servers := n.servers()
 	after := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == n.self }) + 1
-	for _, s := range slices.Concat(servers[after:], servers[:after]) {
+	servers, fitness := slices.Concat(servers[after:], servers[:after]), n.MemberFitness()
+	slices.SortStableFunc(servers, func(a, b raft.Server) int { return fitness[nodeOf(a.ID)].compare(fitness[nodeOf(b.ID)]) })
+	for _, s := range servers {
 		id := nodeOf(s.ID)
 		if s.Suffrage == raft.Voter && s.ID != n.self && (name == "" || name == id) && n.teller.upToDate(id, term, last) {
 			return s

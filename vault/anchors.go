@@ -68,7 +68,7 @@ func newestAnchor(s *fsm.State) (index uint64) {
 
 // propose leaves out a node that does not answer, or whose answer the state would refuse: it must not keep the others from their anchors.
 func (a *anchors) propose(ctx context.Context, newest uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, anchorTimeout)
+	ctx, cancel := a.plane.WithWriteTimeout(ctx, anchorTimeout)
 	defer cancel()
 	if err := a.plane.ReadyToLead(ctx); err != nil {
 		return err

@@ -41,7 +41,7 @@ func (b *budgets) react(s *fsm.State) {
 
 // reserve is the guard's way to more of a budget.
 func (b *budgets) reserve(ctx context.Context, r fsm.ReserveUse) error {
-	ctx, cancel := context.WithTimeout(ctx, b.plane.Patience(maxReserve, control.ConnectTrips))
+	ctx, cancel := b.plane.WithWriteTimeout(ctx, b.plane.Patience(maxReserve, control.ConnectTrips))
 	defer cancel()
 	err := b.plane.Tell(ctx, r)
 	if refused, ok := errors.AsType[*control.Refused](err); err == nil || ok && refused.Code == fsm.CodeBudget {
@@ -78,7 +78,7 @@ func (b *budgets) sweep(ctx context.Context) error {
 	if !b.plane.State().Initialised() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, guard.SweepEvery)
+	ctx, cancel := b.plane.WithWriteTimeout(ctx, guard.SweepEvery)
 	defer cancel()
 	return b.guard.Sweep(ctx, b.plane.Now(), b.plane.Tell)
 }

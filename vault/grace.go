@@ -70,7 +70,7 @@ func (gr *graces) look(ctx context.Context) {
 		case g.Node == p.Node && g.Boot != p.Boot && g.Place == gr.place && g.Place != "": // this process has its lock, so it has ended
 			gr.tell(ctx, fsm.EndGrace{Node: g.Node, Boot: g.Boot})
 		case since >= min(g.Left, ageGraceEvery) && p.Leads():
-			bounded, cancel := context.WithTimeout(ctx, returnTime)
+			bounded, cancel := p.WithWriteTimeout(ctx, returnTime)
 			if _, err := p.Propose(bounded, fsm.AgeGrace{Node: g.Node, Boot: g.Boot, Revision: g.Revision, Passed: since}); err != nil && ctx.Err() == nil {
 				p.Logger.Debug("what has passed of a grace is not recorded yet", "of", g.Node, "err", err)
 			}
@@ -112,7 +112,7 @@ func (gr *graces) due(s *fsm.State) bool {
 
 // tell tries once: the next look finds what is still to do.
 func (gr *graces) tell(ctx context.Context, c fsm.Command) {
-	ctx, cancel := context.WithTimeout(ctx, returnTime)
+	ctx, cancel := gr.plane.WithWriteTimeout(ctx, returnTime)
 	defer cancel()
 	if err := gr.plane.Tell(ctx, c); err != nil {
 		gr.plane.Logger.Debug("this node's word about decrypting without a quorum is not recorded", "action", fsm.ActionOf(c), "err", err)

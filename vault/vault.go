@@ -53,6 +53,8 @@ type Config struct {
 	Datacenter string
 	// Network is what this node has measured; nil: nothing.
 	Network func() topology.View
+	// CommitTime is how long slow disks may now delay a write; nil: not at all.
+	CommitTime func() time.Duration
 	Token   hsm.Token
 	Keys    guard.KeyUse
 	Replica *replica.Replica
@@ -169,7 +171,7 @@ func New(cfg Config) (*Vault, error) {
 	local := func(name fsm.KeyName) (*fsm.State, bool) { return g.Local(name) }
 	v.Control = control.New(control.Config{
 		Node: cfg.Node, Boot: cfg.Boot, Replica: cfg.Replica, Proposer: cfg.Proposer, Peers: cfg.Peers, Lease: cfg.Lease, MayUse: mayUse, Local: local, Disk: cfg.Disk,
-		Now: cfg.Now, Elapsed: cfg.Elapsed, Logger: cfg.Logger, Network: cfg.Network,
+		Now: cfg.Now, Elapsed: cfg.Elapsed, Logger: cfg.Logger, Network: cfg.Network, CommitTime: cfg.CommitTime,
 	})
 	v.budgets = &budgets{plane: v.Control}
 	v.Crypto = &Crypto{node: cfg.Node, plane: v.Control, token: cfg.Token, gcm: cfg.Token.Info().GCM}

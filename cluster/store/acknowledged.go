@@ -117,9 +117,10 @@ func (a *Acknowledged) update(durable bool, change func(*Said)) error {
 		return nil
 	}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	change(&a.said)
-	if _, err := a.f.WriteAt(a.said.encode(), 0); err != nil || !durable {
+	_, err := a.f.WriteAt(a.said.encode(), 0)
+	a.mu.Unlock() // Said must not wait for the disk
+	if err != nil || !durable {
 		return err
 	}
 	return a.f.Sync()

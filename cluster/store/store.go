@@ -25,6 +25,8 @@ type Store struct {
 	acknowledged *Acknowledged
 	behind       atomic.Bool // the storage lacks something that was acknowledged
 	replacing    atomic.Bool // a leader's entries are to take the place of others, which are gone
+
+	term atomic.Uint64 // the last that this process has made durable
 }
 
 // New puts sealer on top of logs and stable, which may be the same object. Failures are latched in fault. What the store takes is noted in
@@ -180,12 +182,22 @@ func Absent(err error) bool { return err != nil && err.Error() == errAbsent }
 
 // SetUint64 implements raft.StableStore. A new term is noted first: raft enters it, and votes in it, when this has returned.
 func (s *Store) SetUint64(key []byte, value uint64) error {
-	if bytes.Equal(key, KeyCurrentTerm) {
-		if err := s.remember(func(said *Said) { said.Term = max(said.Term, value) }); err != nil {
-			return err
-		}
+	encoded := binary.BigEndian.AppendUint64(nil, value)
+	if !bytes.Equal(key, KeyCurrentTerm) {
+		return s.Set(key, encoded)
 	}
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+	if value != 0 && value == s.term.Load() {
+		// A candidate that hears its term's leader writes the term again, while that leader waits for an answer.
+		return s.fault.Err()
+	}
+	if err := s.remember(func(said *Said) { said.Term = max(said.Term, value) }); err != nil {
+		return err
+	}
+	if err := s.Set(key, encoded); err != nil {
+		return err
+	}
+	s.term.Store(value)
+	return nil
 }
 
 // GetUint64 implements raft.StableStore.

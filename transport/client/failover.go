@@ -74,19 +74,25 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try att
 	observed := func(ctx context.Context, e *endpoint) error {
 		return c.observe(e, tooLong, func() error { return try(ctx, e) })
 	}
+	period := c.cfg.AttemptTimeout
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		order := c.order()
 		if len(order) == 0 {
 			return ErrClosed
 		}
+		began := time.Now()
 		for _, e := range order {
-			decided, err := c.try(ctx, e, len(order) > 1, items, observed)
+			decided, err := c.try(ctx, e, len(order) > 1, period, items, observed)
 			if decided {
 				c.prefer(e, order[0])
 				return err
 			}
 			c.cfg.Logger.DebugContext(ctx, "node passed over", "addr", e.address, "err", err)
 			seen.add(ctx, e.address, err)
+		}
+		// If several nodes ran out of time on a write, the cluster's disks may be slow, and no such attempt could succeed.
+		if seen.requestID != "" && time.Since(began) > period*3/2 {
+			period = min(2*period, 8*c.cfg.AttemptTimeout)
 		}
 		heard.Store(seen.err().Error())
 		c.prefer(nil, order[0])
@@ -119,19 +125,21 @@ func whenSlow(ctx context.Context, notice func()) (stop func()) {
 
 // try makes one attempt and says whether its outcome is the answer to the call. With other nodes to go to, the attempt has
 // a deadline of its own: a node that was stopped keeps its connections open and answers nothing.
-func (c *Client) try(ctx context.Context, e *endpoint, others bool, items int, try attempt) (bool, error) {
+func (c *Client) try(
+	ctx context.Context, e *endpoint, others bool, period time.Duration, items int, try attempt,
+) (bool, error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
 	bounded := ctx
 	if others {
 		var cancel context.CancelFunc
-		bounded, cancel = e.patience(ctx, c.cfg.AttemptTimeout, items)
+		bounded, cancel = e.patience(ctx, period, items)
 		defer cancel()
 	}
 	err := try(bounded, e)
 	if kind.Of(err) == kind.Deadline && ended(bounded) != nil && ended(ctx) == nil {
-		return false, kind.New(kind.Unavailable, fmt.Sprintf("no answer within %v", c.cfg.AttemptTimeout), nil)
+		return false, kind.New(kind.Unavailable, fmt.Sprintf("no answer within %v", period), nil)
 	}
 	return !another(e, err), err
 }

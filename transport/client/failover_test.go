@@ -218,6 +218,25 @@ func TestASilentNodeIsPassedOver(t *testing.T) {
 	}
 }
 
+// On slow disks, a commit takes longer than one attempt on every node.
+func TestASlowWriteGetsLongerAttempts(t *testing.T) {
+	t.Parallel() // it waits
+	const period = 100 * time.Millisecond
+	home := found(t)
+	slow := func(ctx context.Context, _ proto.Message) (proto.Message, error) {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= period {
+			<-ctx.Done()
+			return nil, kind.New(kind.Unavailable, "not committed yet", nil)
+		}
+		return &vaultpb.KeyReply{}, nil
+	}
+	n1, n2 := serve(t, home, slow), serve(t, home, slow)
+	c := connect(home, func(cfg *client.Config) { cfg.AttemptTimeout = period }, n1.Addr, n2.Addr)
+	if _, err := c.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "k"}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestDiscoveryIsOptIn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

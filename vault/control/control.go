@@ -36,6 +36,8 @@ type Config struct {
 	Local func(fsm.KeyName) (*fsm.State, bool)
 	// Network is what this node has measured; nil: nothing.
 	Network func() topology.View
+	// CommitTime is how long slow disks may now delay a write; nil: not at all.
+	CommitTime func() time.Duration
 	// Disk is this node's; nil: nobody looks at it.
 	Disk *space.Disk
 	// Now is the wall clock, for stamps, the ends of tokens and certificates, and pauses.
@@ -65,6 +67,9 @@ type Plane struct {
 func New(cfg Config) *Plane {
 	if cfg.Network == nil {
 		cfg.Network = func() topology.View { return topology.View{} }
+	}
+	if cfg.CommitTime == nil {
+		cfg.CommitTime = func() time.Duration { return 0 }
 	}
 	p := &Plane{
 		Config: cfg, handlers: map[string]handler{}, barriers: map[uint64]bool{},
@@ -190,7 +195,7 @@ func (p *Plane) CatchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, MaxCatchUp)
+	ctx, cancel := p.WithWriteTimeout(ctx, MaxCatchUp)
 	defer cancel()
 	if err := p.waitApplied(ctx, i); err != nil {
 		return fmt.Errorf("%w: it has not applied index %d: %w", ErrUnavailable, i, err)

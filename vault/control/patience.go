@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -27,6 +28,11 @@ func (p *Plane) Patience(base time.Duration, trips int) time.Duration {
 		roundTrip *= 2
 	}
 	return base + time.Duration(trips)*min(roundTrip, maxRoundTrip)
+}
+
+// WithWriteTimeout bounds work that waits for a commit, and takes at most base on healthy disks.
+func (p *Plane) WithWriteTimeout(ctx context.Context, base time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, base+p.CommitTime())
 }
 
 // AskTimeout bounds the wait for one other node: a status must come quickly when something is wrong. It stays below the 5 s after

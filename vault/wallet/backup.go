@@ -52,7 +52,7 @@ func (k *Keeper) backedUp(ctx context.Context, index uint64) error {
 	if !k.NewIn(index) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, k.plane.Patience(reportTime, control.ConnectTrips))
+	ctx, cancel := k.plane.WithWriteTimeout(ctx, k.plane.Patience(reportTime, control.ConnectTrips))
 	defer cancel()
 	return k.plane.Tell(ctx, fsm.RecordWalletBackup{Index: index})
 }

@@ -38,8 +38,9 @@ type campaign struct {
 	all      sync.WaitGroup
 	members  membershipFaults
 	moves    moves
-	stunned  atomic.Bool // some state machine stands still
-	drilling atomic.Bool // see actor.drill
+	stunned  atomic.Bool  // some state machine stands still
+	drilling atomic.Bool  // see actor.drill
+	failing  atomic.Value // the fsm.NodeID whose device does not sign
 	length   time.Duration
 	met      tally
 	leaders  leaders
@@ -126,6 +127,7 @@ func runCampaign(w *world, seed uint64, on terrain, length time.Duration) *campa
 	clocks := c.shared("clocks")
 	w.tune = func(cfg *cluster.Config) {
 		clocks.unruly(cfg)
+		cfg.Key = campaignSigner{cfg.Key, c, fsm.NodeID(cfg.ID)}
 		cfg.Lease = lease.Default()
 		cfg.Lease.Available = brief
 	}
@@ -399,7 +401,7 @@ func (c actor) employ() (serial string, ok bool) {
 // guardTheSeal unseals what has restarted, and orders the whole cluster to seal now and then.
 func (c actor) guardTheSeal() {
 	for i := 1; c.pause(2 * time.Second); i++ {
-		if i%8 == 0 && !c.terrain.unequal { // a lease shows nothing on a sealed node, and those campaigns are short
+		if i%8 == 0 && !c.terrain.unequal && !c.terrain.sick { // a lease shows nothing on a sealed node, and those campaigns are short
 			if !c.order("seal", func(ctx context.Context, v *vault.Vault, id fsm.RequestID) error {
 				_, err := v.Control.Order(ctx, c.w.admin, id, fsm.SealCluster{Reason: "campaign"})
 				return err
@@ -452,6 +454,7 @@ func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
 		"3 nodes":                         {terrain{size: 3}, fullLength},
 		"3 nodes with persistent masters": {terrain{size: 3, persistent: true}, 2 * time.Minute},
 		"5 nodes":                         {terrain{size: 5}, fullLength},
+		"sick parts":                      {terrain{size: 3, persistent: true, sick: true}, 3 * time.Minute},
 		"3 sites":                         {terrain{size: 3, persistent: true, unequal: true, sites: true}, 3 * time.Minute},
 		"unequal settings":                {terrain{size: 3, persistent: true, unequal: true}, 3 * time.Minute},
 		"unequal settings at level 2":     {terrain{size: 3, persistent: true, unequal: true, level: 2}, 3 * time.Minute},

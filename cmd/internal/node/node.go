@@ -315,6 +315,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	cfg.Shortening = n.shortening()
 	cfg.CacheKeys = n.cfg.HSM.CacheKeys
 	cfg.Datacenter, cfg.Network = n.cfg.Datacenter, n.network
+	cfg.CommitTime = n.cluster.CommitTime
 	cfg.TangAddr, cfg.APINames = n.cfg.Tang.Advertise, n.cfg.API.Names
 	n.alerts = n.newAlerts()
 	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup

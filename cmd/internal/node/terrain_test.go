@@ -18,10 +18,14 @@ type terrain struct {
 	level      uint32 // the feature level; 0: the newest
 	sites      bool   // each node is in its own site, and the links' quality changes beside the other faults
 	unequal    bool   // the nodes' network settings differ and change; otherwise no node has one
+	sick       bool   // the faults are sickFaults
 }
 
 // faults returns the deck.
 func (t terrain) faults() []fault {
+	if t.sick {
+		return sickFaults()
+	}
 	if !t.unequal {
 		return faults()
 	}

@@ -165,7 +165,7 @@ func (k *Keeper) raiseFloor(ctx context.Context) error {
 	if own < least {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, raiseTimeout)
+	ctx, cancel := k.plane.WithWriteTimeout(ctx, raiseTimeout)
 	defer cancel()
 	offers := control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) uint64 {
 		leaf, _ := control.Ask[uint64](ctx, k.plane, n.ID, kindOffer, struct{}{}) // who does not answer offers nothing

@@ -59,7 +59,7 @@ func (k *Keeper) open(ctx context.Context, s *fsm.State, master *hsm.Master, id 
 		return err
 	}
 	// The log may take a report whose answer nobody waits for. That would end the ceremony, and leave this node sealed.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTime)
+	ctx, cancel := k.plane.WithWriteTimeout(context.WithoutCancel(ctx), reportTime)
 	defer cancel()
 	if serving {
 		k.generation.Store(generation)

@@ -235,7 +235,8 @@ func (r *restarts) fetch(ctx context.Context, s *fsm.State, file ceremony.Restar
 	hope, why := false, ""
 	for _, n := range keepers(s, r.k.plane.Node) {
 		// The keeper reads the leader's state, asks the other keepers, and commits an entry before it answers.
-		asking, cancel := context.WithTimeout(ctx, r.k.plane.AskTimeout()+r.k.plane.Patience(beatEvery, 2+control.ConnectTrips+2))
+		limit := r.k.plane.AskTimeout() + r.k.plane.Patience(beatEvery, 2+control.ConnectTrips+2)
+		asking, cancel := r.k.plane.WithWriteTimeout(ctx, limit)
 		answer, err := control.Ask[returned](asking, r.k.plane, n.ID, kindReturn, askedBack{Made: file.Made, Boot: r.k.cfg.Boot})
 		cancel()
 		var key ceremony.RestartKey

@@ -94,7 +94,7 @@ func (m *Monitor) mayWrite(anyNew bool) bool {
 // report commits what holds a destruction, writes one entry of misuse if may allows it,
 // and returns whether anything may still wait. The end of ctx does not interrupt it.
 func (m *Monitor) report(ctx context.Context, may func(anyNew bool) bool) (waits bool) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.plane.Patience(reportTime, control.ConnectTrips))
+	ctx, cancel := m.plane.WithWriteTimeout(context.WithoutCancel(ctx), m.plane.Patience(reportTime, control.ConnectTrips))
 	defer cancel()
 	unreported := m.ReportAsked(ctx) != nil
 	batch, waits := m.take(m.plane.State(), may)

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// longestElection caps the election timeout, and mostFailures the count of failed elections that double it.
+	longestElection, mostFailures = time.Minute, 7
+	// forgetFailure is how long a leader must last for one failed election to be forgotten.
+	forgetFailure = 30 * time.Second
+)
+
+// election is what a node has seen of its latest term. An election has failed if its term ends without a known leader.
+// A pre-vote starts no term, so a node that is cut off counts no failures.
+type election struct {
+	term      uint64
+	open      bool      // no leader of the term is known yet
+	entered   time.Time // when the node entered the term
+	led       time.Time // when it last knew a leader
+	failed    int
+	calmSince time.Time // since when there was a leader, and no failure was forgotten
+}
+
+// observe takes in the node's term, and whether it knows that term's leader.
+func (e *election) observe(term uint64, led bool, now time.Time) {
+	if term > e.term {
+		if e.open {
+			e.failed = min(e.failed+1, mostFailures)
+		}
+		e.open = e.term != 0 // the term in which a process starts is no election
+		e.term, e.entered, e.calmSince = term, now, now
+	}
+	if !led {
+		e.calmSince = now
+		return
+	}
+	e.open, e.led = false, now
+	if now.Sub(e.calmSince) >= forgetFailure {
+		e.failed, e.calmSince = max(e.failed-1, 0), now
+	}
+}
+
+type elections struct {
+	mu     sync.Mutex
+	latest election
+}
+
+// election brings the record up to date, and returns it. A term counts from when the node begins to write it.
+func (n *Node) election() election {
+	n.elections.mu.Lock()
+	defer n.elections.mu.Unlock()
+	e, term := &n.elections.latest, n.term()
+	before := e.failed
+	_, led := n.Leader()
+	if e.observe(term, led, time.Now()); e.failed > before {
+		n.log.Warn("an election has failed, so the next one gets more time", "term", term, "failed", e.failed)
+	}
+	return *e
+}
+
+// lengthen returns the election timeout after some failures, with fsyncs of a given latency.
+func lengthen(base time.Duration, failed int, fsync time.Duration) time.Duration {
+	return max(base, min(max(base<<failed, electionFsyncs*fsync), longestElection))
+}
+
+// electionTimeout is for raft's next election. Raft reads it the moment that it gives up on a leader or an election, so
+// it assumes that the leader is lost, and that an open election fails.
+func (n *Node) electionTimeout() time.Duration {
+	e, lost := n.election(), 0
+	if e.open {
+		e.failed++
+	}
+	if time.Since(e.led) < n.silence() { // after that, the probes show who is left
+		lost = 1
+	}
+	return lengthen(n.timers().Election, e.failed, max(n.parts.fsync(), n.quorumFsync(lost)))
+}
+
+// disturbs reports whether a request is a pre-vote that would end a slow election before its time. While the votes are
+// being written, the voters' own timers run out, and raft would let each of them split the vote or start another term.
+// The candidate itself may start again once, because it may not have known how slow the disks are.
+func (t *raftTransport) disturbs(rpc raft.RPC) bool {
+	switch q := rpc.Command.(type) {
+	case *raft.RequestVoteRequest:
+		t.candidate = string(q.ID)
+	case *raft.RequestPreVoteRequest:
+		n := t.node
+		e, base := n.election(), n.timers().Election
+		limit := lengthen(base, e.failed, max(n.parts.fsync(), n.quorumFsync(0)))
+		again := e.failed == 0 && q.Term > e.term && string(q.ID) == t.candidate
+		return e.open && limit > base && time.Since(e.entered) < limit && !again
+	}
+	return false
+}
+
+// asksAgain pauses for the usual election timeout, and reports whether a pre-vote that was not granted should be
+// repeated. A pre-vote writes nothing, so it need not wait for a lengthened timeout.
+func (t *raftTransport) asksAgain(q *raft.RequestPreVoteRequest) bool {
+	n := t.node
+	r, err := n.running()
+	base := n.timers().Election
+	if err != nil || r.ReloadableConfig().ElectionTimeout <= base {
+		return false
+	}
+	select {
+	case <-time.After(base):
+		return t.preVote.Load() == q && r.State() == raft.Candidate && n.term() < q.Term
+	case <-n.stopped:
+		return false
+	}
+}
