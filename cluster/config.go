@@ -94,7 +94,8 @@ type Config struct {
 	// Storage is files in DataDir if nil.
 	Storage *Storage
 	// Notes is a folder apart from DataDir for what must outlive raft's storage: which terms and entries raft has acknowledged, so that a node
-	// whose storage has less does not vote before a leader has sent it what is missing; and who the members are. Nothing is kept if empty.
+	// whose storage has less does not vote before a leader has sent it what is missing; and who and where the members are.
+	// Nothing is kept if empty.
 	Notes string
 	// Recorded is the index of the last entry that left a trace elsewhere on this disk, in the journal of events. A raft storage without that entry has lost some. 0: there is none.
 	Recorded uint64
@@ -205,9 +206,6 @@ func (c *Config) setDefaults() {
 	}
 	if c.LeaseLength == nil {
 		c.LeaseLength = func() (lease.Length, uint64) { return lease.Short, 0 }
-	}
-	if c.Network == nil {
-		c.Network = &tcp{}
 	}
 	if c.Sealer == nil {
 		c.Sealer = store.Checksum{}

@@ -131,5 +131,5 @@ func (n *Node) header() raft.RPCHeader {
 
 // abstains reports whether this node must not ask for votes now.
 func (n *Node) abstains() bool {
-	return n.behind.Load() || n.Leases.unheard.abstains() || n.disk.stuck() != nil
+	return n.behind.Load() || n.Leases.unheard.abstains() || n.disk.stuck() != nil || n.links.sidelined.Load()
 }

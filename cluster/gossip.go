@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -34,7 +36,6 @@ type GossipMember struct {
 	Addr       string // cluster port
 	Datacenter string
 	APIAddr    string
-	State      string // "alive", "suspect", "dead" or "left"
 }
 
 const (
@@ -101,7 +102,9 @@ type Gossip struct {
 	list     atomic.Pointer[memberlist.Memberlist]
 	refusals *refusal.Log
 	rekeyed  atomic.Pointer[[]byte]
-	gone     gossipGone
+	view     atomic.Pointer[gossipView] // of list
+	gone     sync.Map                   // when each node was lost, by NodeID
+	tcp      *tcp
 	key      []byte // in use; of loop
 }
 
@@ -109,7 +112,7 @@ type Gossip struct {
 // former key is deaf and dumb then.
 func (g *Gossip) Rekey(key []byte) { g.rekeyed.Store(&key) }
 
-func (g *Gossip) config() (*memberlist.Config, error) {
+func (g *Gossip) config(ctx context.Context) (*memberlist.Config, error) {
 	own := g.cfg.Gossip
 	meta, err := json.Marshal(gossipMeta{Addr: g.addr, Datacenter: own.Datacenter, APIAddr: own.APIAddr})
 	if err != nil {
@@ -120,15 +123,16 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	c.Label = g.cfg.ClusterID // two clusters that share a network never mix
 	c.SecretKey = g.key
 	c.Delegate = gossipDelegate{meta}
-	c.Events = &g.gone
 	c.TCPTimeout = gossipTimeout
 	c.Logger = (&bridge{log: g.log, few: fewLines()}).logger("gossip").StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	c.EnableCompression = false // the gate refuses it
 	// The one address on which net.Listen listens: memberlist takes a name for all addresses.
-	bind, err := net.ResolveTCPAddr("tcp", own.Bind)
+	at := g.tcp.locate(ctx, own.Bind)
+	bind, err := net.ResolveTCPAddr("tcp", at)
 	if err != nil {
 		return nil, fmt.Errorf("no address to listen on for %s: %w", own.Bind, err)
 	}
+	g.tcp.note(own.Bind, at, bind)
 	if c.BindAddr, c.BindPort = "", bind.Port; bind.IP != nil {
 		c.BindAddr = bind.IP.String()
 	}
@@ -157,7 +161,7 @@ func (g *Gossip) loop(ctx context.Context) error {
 		}
 		list := g.list.Load()
 		if list == nil {
-			list = g.start()
+			list = g.start(ctx)
 		}
 		if list != nil && g.cfg.Gossip.Peers != nil && list.NumMembers() < max(2, len(g.cfg.Members())) {
 			g.join(ctx, list)
@@ -172,7 +176,10 @@ func (g *Gossip) loop(ctx context.Context) error {
 func (g *Gossip) join(ctx context.Context, list *memberlist.Memberlist) {
 	ctx, cancel := context.WithTimeout(ctx, gossipRetry)
 	defer cancel()
-	peers := g.cfg.Gossip.Peers(ctx)
+	var peers []string
+	for _, addr := range g.cfg.Gossip.Peers(ctx) {
+		peers = append(peers, g.tcp.locate(ctx, addr))
+	}
 	if len(peers) == 0 {
 		return
 	}
@@ -181,8 +188,8 @@ func (g *Gossip) join(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-func (g *Gossip) start() *memberlist.Memberlist {
-	c, err := g.config()
+func (g *Gossip) start(ctx context.Context) *memberlist.Memberlist {
+	c, err := g.config(ctx)
 	if err != nil {
 		g.log.Warn("gossip is not configured well", "err", err)
 		return nil
@@ -192,16 +199,20 @@ func (g *Gossip) start() *memberlist.Memberlist {
 		g.log.Warn("gossip did not start", "err", err)
 		return nil
 	}
+	view := &gossipView{alive: make(map[NodeID]GossipMember), gone: &g.gone}
+	c.Events = view
 	list, err := memberlist.Create(c)
 	if err != nil {
 		g.log.Warn("gossip did not start", "err", errors.Join(err, gate.Shutdown()))
 		return nil
 	}
 	g.list.Store(list)
+	g.view.Store(view)
 	return list
 }
 
 func (g *Gossip) stop() {
+	g.view.Store(nil)
 	list := g.list.Swap(nil)
 	if list == nil {
 		return
@@ -214,55 +225,54 @@ func (g *Gossip) stop() {
 	}
 }
 
-// Members lists the nodes that gossip has found, this one included. They are hints.
+// Members lists the nodes that gossip has found and not lost, this one included. They are hints.
 func (g *Gossip) Members() []GossipMember {
-	list := g.list.Load()
-	if list == nil {
+	v := g.view.Load()
+	if v == nil {
 		return nil
 	}
-	var all []GossipMember
-	for _, m := range list.Members() {
-		var meta gossipMeta
-		if err := json.Unmarshal(m.Meta, &meta); err != nil {
-			continue // somebody with the key but without our format
-		}
-		all = append(all, GossipMember{
-			ID: NodeID(m.Name), Addr: meta.Addr, Datacenter: meta.Datacenter, APIAddr: meta.APIAddr, State: gossipState(m.State),
-		})
-	}
-	return all
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Collect(maps.Values(v.alive))
 }
 
 // GoneSince is when gossip lost a node that it had found; false if it has not, or never found it.
 func (g *Gossip) GoneSince(id NodeID) (time.Time, bool) {
-	at, gone := g.gone.Load(string(id))
+	at, gone := g.gone.Load(id)
 	since, _ := at.(time.Time)
 	return since, gone
 }
 
-// gossipGone has the time at which each node was lost.
-type gossipGone struct{ sync.Map }
+// gossipView copies what memberlist reports in its events, during which it holds its lock. Memberlist.Members returns pointers to nodes
+// that the library goes on changing, and never sets their State. No event reports a suspicion.
+type gossipView struct {
+	mu    sync.Mutex
+	alive map[NodeID]GossipMember
+	gone  *sync.Map // Gossip.gone
+}
 
-var _ memberlist.EventDelegate = (*gossipGone)(nil)
+var _ memberlist.EventDelegate = (*gossipView)(nil)
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (g *gossipGone) NotifyJoin(n *memberlist.Node) { g.Delete(n.Name) }
-
-// NotifyLeave implements memberlist.EventDelegate.
-func (g *gossipGone) NotifyLeave(n *memberlist.Node) { g.Store(n.Name, time.Now()) }
+func (v *gossipView) NotifyJoin(n *memberlist.Node) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	id := NodeID(n.Name)
+	v.gone.Delete(id)
+	delete(v.alive, id)
+	var meta gossipMeta
+	if json.Unmarshal(n.Meta, &meta) == nil { // a peer may have the key, but not our format
+		v.alive[id] = GossipMember{ID: id, Addr: meta.Addr, Datacenter: meta.Datacenter, APIAddr: meta.APIAddr}
+	}
+}
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (*gossipGone) NotifyUpdate(*memberlist.Node) {}
+func (v *gossipView) NotifyUpdate(n *memberlist.Node) { v.NotifyJoin(n) }
 
-func gossipState(s memberlist.NodeStateType) string {
-	switch s {
-	case memberlist.StateAlive:
-		return "alive"
-	case memberlist.StateSuspect:
-		return "suspect"
-	case memberlist.StateDead:
-		return "dead"
-	default:
-		return "left"
-	}
+// NotifyLeave implements memberlist.EventDelegate.
+func (v *gossipView) NotifyLeave(n *memberlist.Node) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	delete(v.alive, NodeID(n.Name))
+	v.gone.Store(NodeID(n.Name), time.Now())
 }

@@ -60,7 +60,7 @@ func TestGossipFindsNodes(t *testing.T) {
 	two.until("each other", func() bool { return len(one.Gossip.Members()) == 2 && len(two.Gossip.Members()) == 2 })
 	for _, m := range one.Gossip.Members() {
 		site := map[cluster.NodeID]*site{"n1": one, "n1b": two}[m.ID]
-		want := cluster.GossipMember{ID: m.ID, Addr: site.Addr(), Datacenter: "dc-" + string(m.ID), APIAddr: "api-" + string(m.ID), State: "alive"}
+		want := cluster.GossipMember{ID: m.ID, Addr: site.Addr(), Datacenter: "dc-" + string(m.ID), APIAddr: "api-" + string(m.ID)}
 		if m != want {
 			t.Errorf("%+v, want %+v", m, want)
 		}
@@ -81,14 +81,7 @@ func TestGossipGoesOverToAnotherKey(t *testing.T) {
 	noLeak(t)
 	a, b, c := freePort(t), freePort(t), freePort(t)
 	one, two, left := gossiping(t, "n1", 1, a, b), gossiping(t, "n1b", 1, b, a), gossiping(t, "n1c", 1, c, a, b)
-	alive := func(s *site) (n int) {
-		for _, m := range s.Gossip.Members() {
-			if m.State == "alive" {
-				n++
-			}
-		}
-		return n
-	}
+	alive := func(s *site) int { return len(s.Gossip.Members()) }
 	one.until("all three", func() bool { return alive(one) == 3 && alive(two) == 3 && alive(left) == 3 })
 	next := make([]byte, 32)
 	next[0] = 2

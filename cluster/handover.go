@@ -71,7 +71,7 @@ func (s *handover) reached(ctx context.Context) []NodeID {
 	var mu sync.Mutex
 	all := []NodeID{n.cfg.ID}
 	s.askOthers(ctx, n.timers().Heartbeat, func(ctx context.Context, m Member) {
-		if _, err := ask[uint64](ctx, n, n.links.probes, m.ID, methodEcho, nothing{}); err == nil {
+		if _, err := ask[uint64](ctx, n, n.links.probes, m.ID, methodEcho, nothing{}); err == nil && !n.links.impaired(m.ID) {
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, m.ID)

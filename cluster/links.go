@@ -33,6 +33,7 @@ type Link struct {
 	RoundTrip time.Duration // of the direct path; 0 until it is measured. A silent link keeps its last value
 	Steady    bool          // RoundTrip rests on enough samples to act on it
 	Silent    bool          // the direct path does not answer now
+	Impaired  bool          // the direct path answers, but completes no new handshake or carries no full-size message
 	Via       NodeID        // the member that relays this node's connections; empty if they are direct, or no member can
 }
 
@@ -53,6 +54,8 @@ type links struct {
 	node   *Node
 	probes *pool
 
+	sidelined atomic.Bool // see isSidelined
+
 	mu       sync.Mutex
 	peers    map[NodeID]*peerLink
 	unprobed map[raft.ServerID]*route // see firstRoute
@@ -67,11 +70,12 @@ type peerLink struct {
 	addr      string          // where the peer last proved its key
 	samples   []time.Duration // the latest is last
 	roundTrip time.Duration
-	unbroken  time.Time // since when the link has not been silent
+	unbroken  time.Time // since when the link has been neither silent nor impaired
 	report    linkReport
 	reported  time.Time
 	patient   bool // see notePatience
 	route     *route
+	trials    trials
 }
 
 func newLinks(n *Node) *links {
@@ -89,6 +93,7 @@ func (n *Node) Links() []Link {
 	for _, id := range slices.Sorted(maps.Keys(l.peers)) {
 		p := l.peers[id]
 		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence}
+		link.Impaired = !link.Silent && p.trials.impaired()
 		if _, relays := l.detour(p.route.via, id, silence); relays {
 			link.Via = p.route.via
 		}
@@ -111,13 +116,16 @@ func (n *Node) silence() time.Duration { return silentProbes * n.probeEvery() }
 // loop probes the members, and acts on what the probes have shown. A probe does not wait for the one before: a sudden delay then
 // interrupts the answers only once, and TCP notices a lost packet by the next one.
 func (l *links) loop(ctx context.Context) error {
+	defer l.endTrials()
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	for n := l.node; ; {
 		for _, p := range l.follow(n.members.known()) {
 			probing.Go(func() { l.probe(ctx, p) })
+			l.startTrials(ctx, p, &probing)
 		}
 		l.chooseRoutes(n.silence())
+		l.sidelined.Store(l.isSidelined())
 		if err := n.fitTimers(); err != nil {
 			return err
 		}
@@ -135,6 +143,7 @@ func (l *links) follow(members []raft.Server) []*peerLink {
 		if find(members, id).ID != p.server.ID {
 			delete(l.peers, id)
 			l.probes.drop(id)
+			p.trials.keep(nil)
 		}
 	}
 	for _, s := range members {

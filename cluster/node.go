@@ -29,6 +29,7 @@ type Node struct {
 	identity  *identity
 	self      raft.ServerID
 	advertise string
+	tcp       *tcp
 	port      *port
 	disk      *disk
 	logs      raft.LogStore
@@ -76,6 +77,10 @@ type Node struct {
 // New opens the stores and the cluster port. It starts nothing; the Node must be run or closed.
 func New(cfg Config) (*Node, error) {
 	cfg.setDefaults()
+	network := openTCP(cfg.Notes)
+	if cfg.Network == nil {
+		cfg.Network = network
+	}
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -84,7 +89,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", string(cfg.ID)),
+		cfg: cfg, tcp: network, log: cfg.Logger.With("node", string(cfg.ID)),
 		identity: &identity{clusterID: cfg.ClusterID, cert: cert, hybridOnly: cfg.HybridOnly},
 		futures:  newFutures(),
 		applied:  newSignal(), leadership: newSignal(), stopped: make(chan struct{}), asking: make(chan struct{}, 1),
@@ -98,7 +103,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.Leases, n.handover = newLeases(n), &handover{node: n}
-	n.Gossip = &Gossip{cfg: cfg, log: n.log, addr: n.advertise, refusals: refusal.New(n.log, "gossip")}
+	n.Gossip = &Gossip{cfg: cfg, tcp: network, log: n.log, addr: n.advertise, refusals: refusal.New(n.log, "gossip")}
 	return n, nil
 }
 
@@ -191,6 +196,7 @@ func (n *Node) work(ctx, serving context.Context) error {
 	} {
 		inner.Go(func() error { return loop(ctx) })
 	}
+	inner.Go(func() error { return n.tcp.saveLoop(ctx, n.log) })
 	inner.Go(func() error {
 		select {
 		case <-serving.Done():

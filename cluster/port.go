@@ -34,7 +34,7 @@ const (
 	// acceptPause is the wait after a failed accept (out of descriptors, say), so that the loop cannot spin.
 	acceptPause = 50 * time.Millisecond
 	// maxConnsPerPeer bounds those of one member and protocol. Raft keeps raftConnsPerNode and opens a few more for votes and
-	// snapshots, calls and probes take three; the rest are what a broken network has left behind. One too many ends the oldest, so that the
+	// snapshots, calls, probes and trials take four; the rest are what a broken network has left behind. One too many ends the oldest, so that the
 	// dead cannot keep the living out.
 	maxConnsPerPeer = 12
 	// lingerTime and lingerBytes bound how long and for how much a refused connection is kept, so that the peer reads the alert: closing

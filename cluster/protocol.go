@@ -25,6 +25,7 @@ const (
 	methodHere      = "/conclave.cluster.v1.Peer/Here"      // says where the calling member is found now
 	methodFence     = "/conclave.cluster.v1.Peer/Fence"     // asks the node to use nothing of a subject before it has applied an index
 	methodProbe     = "/conclave.cluster.v1.Peer/Probe"     // measures the round trip, and asks whom the node reaches
+	methodTrial     = "/conclave.cluster.v1.Peer/Trial"     // asks the node to return a full-size message
 
 	methodCandidacy = "/conclave.cluster.v1.Peer/Candidacy" // asks how much the node is wanted as leader, and whom it reaches
 

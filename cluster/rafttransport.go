@@ -278,7 +278,7 @@ func (t *raftTransport) appendMessage(
 
 // maySend checks a request after it was built. If this node still leads in its term, no other leader changed the log while it was read.
 func (t *raftTransport) maySend(q *raft.AppendEntriesRequest) error {
-	if !heartbeat(q) && t.node.deposed(q.Term) {
+	if t.node.links.sidelined.Load() || !heartbeat(q) && t.node.deposed(q.Term) {
 		return ErrNotLeader
 	}
 	return t.stuck()

@@ -74,19 +74,24 @@ func (c *routeConn) Close() error {
 	return c.Conn.Close() //nolint:wrapcheck // as net.Conn
 }
 
-// chooseRoutes moves each member's connections to a relay while its link is cut, and back afterwards.
+// chooseRoutes moves each member's connections to a relay while its link is silent or impaired, and back afterwards.
 func (l *links) chooseRoutes(silence time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, p := range l.peers {
 		via, silent := p.route.via, p.quiet() > silence
-		if silent {
+		impaired := p.trials.impaired()
+		if silent || impaired {
 			p.unbroken = time.Now()
 		}
 		_, relays := l.detour(via, id, silence)
 		switch {
 		case silent && !relays:
 			via = l.bestRelay(id, via, silence)
+		case impaired:
+			if _, works := l.detour(p.trials.relay, id, silence); works && !relays {
+				via, p.trials.relay = p.trials.relay, ""
+			}
 		case !silent && (!relays || time.Since(p.unbroken) > directAgain):
 			via = ""
 		}
@@ -96,7 +101,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 		if via == "" {
 			l.node.log.Info("the link to a member works again", "peer", string(id))
 		} else {
-			l.node.log.Warn("the link to a member is cut, and another member relays", "peer", string(id), "via", string(via))
+			l.node.log.Warn("the link to a member is cut, and another member relays", "peer", string(id), "via", string(via), "silent", silent)
 		}
 		p.route.leave()
 		p.route = newRoute(via)
@@ -106,7 +111,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 // detour returns the round trip to a member through a relay, and whether that relay reaches it now. The lock is held.
 func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
 	relay := l.peers[via]
-	if relay == nil || via == to || !relay.fresh(silence) {
+	if relay == nil || via == to || !relay.fresh(silence) || relay.trials.impaired() {
 		return 0, false
 	}
 	onward, hears := relay.report.Hears[to]
@@ -141,6 +146,11 @@ func (n *Node) dial(ctx context.Context, proto string, to raft.Server) (net.Conn
 	if on.via == "" {
 		return n.dialOn(ctx, on, proto, to)
 	}
+	return n.dialThrough(ctx, on, proto, to)
+}
+
+// dialThrough connects to a member through a route's relay.
+func (n *Node) dialThrough(ctx context.Context, on *route, proto string, to raft.Server) (net.Conn, error) {
 	relay := func(ctx context.Context, _ string) (net.Conn, error) { return n.dialRelay(ctx, on, to) }
 	conn, err := dialTLS(ctx, relay, string(to.Address), n.identity.client(proto, to.ID))
 	if err != nil {
@@ -192,6 +202,7 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 		return conn, nil
 	})
 	if err != nil {
+		n.links.doubt(nodeOf(to.ID))
 		return nil, err
 	}
 	n.members.places.note(machineIn(to.ID), addr)

@@ -51,6 +51,7 @@ func newPeerServer(n *Node) *grpc.Server {
 		serve(methodEcho, (*peerServer).echo), serve(methodTip, (*peerServer).tip), serve(methodVouch, (*peerServer).vouch),
 		serve(methodFence, (*peerServer).fence), serve(methodStanding, (*peerServer).standing),
 		serve(methodHere, (*peerServer).here), serve(methodCandidacy, (*peerServer).candidacy), serve(methodProbe, (*peerServer).probe),
+		serve(methodTrial, (*peerServer).trial),
 	), s)
 	return server
 }
@@ -73,7 +74,7 @@ func (n *Node) serves(ctx context.Context, method string) (NodeID, error) {
 		return id, nil
 	}
 	// Who asks about members, or probes, may be new, and not known here yet: that is no attempt at anything.
-	if p, ok := peer.FromContext(ctx); ok && method != methodVouch && method != methodProbe {
+	if p, ok := peer.FromContext(ctx); ok && method != methodVouch && method != methodProbe && method != methodTrial {
 		n.port.refusals.Refused(p.Addr, method, err)
 	}
 	return "", status.Error(codes.PermissionDenied, err.Error())

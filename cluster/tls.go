@@ -61,7 +61,10 @@ func (i *identity) self() machine { return machineOf(i.cert.Leaf.RawSubjectPubli
 // base is what both directions share. Tickets are off so that every connection proves itself anew: a resumed one would skip
 // the check of a member that has left since.
 func (i *identity) base() *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, Certificates: []tls.Certificate{*i.cert}}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, Certificates: []tls.Certificate{*i.cert},
+		DynamicRecordSizingDisabled: true, // a new connection would send a trial in small packets
+	}
 }
 
 // server chooses by what the client offers. Each configuration lists only its own protocols, so that whatever is negotiated

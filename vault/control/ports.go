@@ -42,7 +42,7 @@ type Proposer interface {
 // Peers is how this node talks to a named other one. The answer comes from Plane.HandlePeer there.
 type Peers interface {
 	Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) ([]byte, error)
-	// Gossip is what gossip believes of a node ("alive", "suspect", "gone since TIME", "unknown"): a hint, never authority.
+	// Gossip is what gossip believes of a node ("alive", "gone since TIME", "unknown"): a hint, never authority.
 	Gossip(fsm.NodeID) string
 }
 

@@ -64,6 +64,12 @@ func (n *node) facts() alert.Facts {
 	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
 	f.ConsensusTrouble, f.MayDecrypt, f.BackedUp = plane.Proposer.Trouble() != nil, len(control.Holding(s)), n.hasBackedUp()
 	f.Network, f.FeatureLevel, f.Labels = []topology.View{plane.Network()}, s.FeatureLevel(), map[fsm.NodeID]string{}
+	f.Unresolved = n.cluster.Unresolved()
+	for _, l := range n.cluster.Links() {
+		if l.Impaired && l.Via == "" {
+			f.Impaired = append(f.Impaired, string(l.To))
+		}
+	}
 	roster, _ := s.Roster()
 	for _, m := range s.Nodes() {
 		f.Labels[m.ID] = m.Datacenter

@@ -126,7 +126,7 @@ func (c consensus) Call(ctx context.Context, to fsm.NodeID, kind string, payload
 func (c consensus) Gossip(id fsm.NodeID) string {
 	for _, m := range c.node.Gossip.Members() {
 		if fsm.NodeID(m.ID) == id {
-			return m.State
+			return "alive"
 		}
 	}
 	if since, gone := c.node.Gossip.GoneSince(cluster.NodeID(id)); gone {

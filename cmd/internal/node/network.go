@@ -17,7 +17,7 @@ func (n *node) network() topology.View {
 	for _, l := range n.cluster.Links() {
 		v.Links = append(v.Links, topology.Link{
 			To: fsm.NodeID(l.To), RoundTrip: l.RoundTrip, Steady: l.Steady, Distant: l.RoundTrip > cluster.Distant,
-			Silent: l.Silent, Via: fsm.NodeID(l.Via),
+			Silent: l.Silent || l.Impaired, Via: fsm.NodeID(l.Via),
 		})
 	}
 	v.Fitness = map[fsm.NodeID]topology.Fitness{}

@@ -126,3 +126,24 @@ func TestADistantClockDecides(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAlertNamesAHalfWorkingLinkWithinAMinute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	for name, callers := range map[string][]string{"link-relayed": {"n1"}, "link-impaired": {"n1", "n2"}} {
+		inWorld(t, func(w *world) {
+			first := w.unsealed(3)
+			w.status(first)
+			for _, from := range callers {
+				w.net.DropDials(from, "n3")
+			}
+			began := time.Now()
+			if w.awaitAlert(first, name); time.Since(began) > time.Minute {
+				w.t.Errorf("%s came after %s", name, time.Since(began))
+			}
+			w.heal()
+		})
+	}
+}

@@ -326,7 +326,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 }
 
 func (n *node) openAPI(context.Context) error {
-	l, err := net.Listen("tcp", n.cfg.API.Bind)
+	l, err := n.cluster.Listen(n.cfg.API.Bind)
 	if err != nil {
 		return fmt.Errorf("the port for clients: %w", err)
 	}

@@ -23,7 +23,7 @@ func (n *node) listenForTang() (net.Listener, error) {
 	if n.cfg.Tang.Bind == "" {
 		return nil, nil
 	}
-	l, err := net.Listen("tcp", n.cfg.Tang.Bind)
+	l, err := n.cluster.Listen(n.cfg.Tang.Bind)
 	if err != nil {
 		return nil, fmt.Errorf("the port for Tang: %w", err)
 	}

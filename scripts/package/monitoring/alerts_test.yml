@@ -370,6 +370,8 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="confirmations-ambiguous"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="datacenter-mislabelled"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="link-relayed"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="link-impaired"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="dns-failing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-long"}', values: 1+0x5}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -406,6 +408,8 @@ tests:
           - {labels: '{alertname="ConclaveConfirmationsAmbiguous"}', value: 1}
           - {labels: '{alertname="ConclaveDatacenterMislabelled"}', value: 1}
           - {labels: '{alertname="ConclaveLinkRelayed"}', value: 1}
+          - {labels: '{alertname="ConclaveLinkImpaired"}', value: 1}
+          - {labels: '{alertname="ConclaveDnsFailing"}', value: 1}
           - {labels: '{alertname="ConclaveNetworkTimersLong"}', value: 1}
 
   - name: each event of misuse is an alert of its own, until it is acknowledged

@@ -150,6 +150,8 @@ func TestEachRule(t *testing.T) {
 		"+consensus-trouble":        func(f *alert.Facts) { f.ConsensusTrouble = true },
 		"+restart-needs-custodians": func(f *alert.Facts) { f.NoRestart = true },
 		"+restriction-unheard":      func(f *alert.Facts) { f.MayDecrypt = 1 },
+		"+link-impaired":            func(f *alert.Facts) { f.Impaired = []string{"n2"} },
+		"+dns-failing":              func(f *alert.Facts) { f.Unresolved = []string{"n2.example.com"} },
 		"+module-hung":              func(f *alert.Facts) { f.Hung = "a call has not returned" },
 		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
 		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },

@@ -12,6 +12,10 @@ import (
 // make an alert flap. networkCalm also covers the time in which a restarted node measures again.
 const networkHold, networkCalm = 2 * time.Minute, 5 * time.Minute
 
+// A node can need 30 s to notice a faulty link, and the alert must come within a minute. It looks each name up every 21 s or so, and
+// dnsHold lets one lookup fail.
+const linkHold, dnsHold = 15 * time.Second, 25 * time.Second
+
 // nodesWhere lists the nodes whose view meets a condition.
 func nodesWhere(f Facts, meets func(topology.View) bool) (nodes []string) {
 	for _, v := range f.Network {
@@ -55,5 +59,13 @@ func relayed(f Facts) string {
 			}
 		}
 	}
-	return named("cut, and relayed by another node", links)
+	return named("cut or impaired, and relayed by another node", links)
+}
+
+func impaired(f Facts) string {
+	return named("new connections or full-size packets fail, with no relay, on the link to", f.Impaired)
+}
+
+func unresolved(f Facts) string {
+	return named("the node uses the last known addresses of names that do not resolve", f.Unresolved)
 }

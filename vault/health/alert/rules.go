@@ -76,6 +76,8 @@ type Summary struct {
 	// Datacenters counts those with a member. NeedsOne is true if the loss of a single one would stop the cluster.
 	Datacenters int
 	NeedsOne    bool
+	// Impaired has the members to which the node's link works only in part, without a relay. Unresolved has host names.
+	Impaired, Unresolved []string
 	// Network has a node's own view, or those of all nodes in a status. Labels has each member's datacenter.
 	Network      []topology.View
 	Labels       map[fsm.NodeID]string
@@ -319,8 +321,13 @@ var Rules = []Rule{
 		Next: "conclave help upgrade", what: ambiguousConfirmations},
 	{Name: "datacenter-mislabelled", Severity: Warning, Cluster: true, hold: networkHold, calm: networkCalm,
 		Why: "votes are spread by label, so the loss of one site may stop the cluster", Next: "conclave help alerts", what: mislabelled},
-	{Name: "link-relayed", Severity: Warning, hold: time.Minute, calm: networkCalm,
+	{Name: "link-relayed", Severity: Warning, hold: linkHold, calm: networkCalm,
 		Why: "the link is slower, and depends on the relay", Next: "conclave status", what: relayed},
+	{Name: "link-impaired", Severity: Warning, hold: linkHold, calm: time.Minute,
+		Why:  "a node can stop serving; check the MTU and the firewall between the nodes, and their HSMs",
+		Next: "conclave status", what: impaired},
+	{Name: "dns-failing", Severity: Warning, hold: dnsHold, calm: time.Minute,
+		Why: "a node that changes its IP address will not be found", Next: "conclave help datacenters", what: unresolved},
 	{Name: "network-timers-long", Severity: Notice, hold: time.Hour, calm: networkCalm,
 		Why: "failover and revocations take longer than necessary; remove the setting", Next: "conclave status", what: timersTooLong},
 	{Name: "node-restarted", Severity: Notice, Cluster: true,

@@ -35,7 +35,7 @@ type Link struct {
 	RoundTrip time.Duration `cbor:"round_trip"` // of the direct path, the lowest of recent samples; 0: not measured
 	Steady    bool          `cbor:"steady"`     // there are enough samples to act on it
 	Distant   bool          `cbor:"distant"`    // the round trip is one between sites
-	Silent    bool          `cbor:"silent"`     // the node does not answer directly
+	Silent    bool          `cbor:"silent"`     // the node does not answer directly, or only small messages on open connections
 	Via       fsm.NodeID    `cbor:"via"`        // the relay; empty: the link is direct
 }
 
