@@ -55,6 +55,8 @@ var deck = []fault{
 	{"leader cut", 1, onLeader((*faults).cutOff)},
 	{"one way lost", 2, (*faults).oneWay},
 	{"slow links", 1, (*faults).slowLinks},
+	{"large packets lost", 1, halfLink((*network).dropLarge)},
+	{"no new connections", 1, halfLink((*network).dropDials)},
 	{"connections reset", 1, (*faults).resets},
 	{"leader restarted in order", 1, onLeader((*faults).restart)},
 	{"a node drained", 1, onFollower((*faults).drain)},

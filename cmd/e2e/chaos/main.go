@@ -44,7 +44,7 @@ type settings struct {
 
 // deck is the faults that are to be played.
 func (s settings) deck() []fault {
-	all := deck
+	all := slices.Concat(deck, diskDeck())
 	if s.containers != "" {
 		all = containerDeck
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -39,6 +40,18 @@ type gate struct {
 	mu    sync.Mutex
 	shut  chan struct{} // closed when the gate opens; nil: it is open
 	delay time.Duration
+
+	noLarge, noDials atomic.Bool // see dropLarge and dropDials
+}
+
+// largeBytes is the most that a gate with noLarge lets through at once.
+const largeBytes = 1400
+
+// hold waits while a fault lasts, or until ctx ends.
+func hold(ctx context.Context, fault *atomic.Bool) {
+	for fault.Load() && ctx.Err() == nil {
+		pause(ctx, 50*time.Millisecond)
+	}
 }
 
 func (g *gate) set(open bool, delay time.Duration) {
@@ -138,12 +151,20 @@ func (n *network) cut(r route) { n.gate(r).set(false, 0) }
 // slow delays everything in one direction, until heal.
 func (n *network) slow(r route, delay time.Duration) { n.gate(r).set(true, delay) }
 
+// dropLarge stalls each connection at its first large message in one direction, until heal.
+func (n *network) dropLarge(r route) { n.gate(r).noLarge.Store(true) }
+
+// dropDials stalls the new connections of one node to another, until heal.
+func (n *network) dropDials(r route) { n.gate(r).noDials.Store(true) }
+
 // heal opens everything.
 func (n *network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, g := range n.gates {
 		g.set(true, 0)
+		g.noLarge.Store(false)
+		g.noDials.Store(false)
 	}
 }
 
@@ -190,6 +211,7 @@ func (l *link) serve(near net.Conn, target string) {
 	l.keep(near)
 	defer l.forget(near)
 	ctx, there, back := l.net.ctx, l.net.gate(l.route), l.net.gate(l.route.back())
+	hold(ctx, &there.noDials)
 	now := time.Now()
 	if !there.pass(ctx, now) || !back.pass(ctx, now) {
 		return
@@ -212,6 +234,9 @@ func carry(ctx context.Context, g *gate, from, to net.Conn) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
+		if n > largeBytes {
+			hold(ctx, &g.noLarge)
+		}
 		if !g.pass(ctx, time.Now()) {
 			return
 		}

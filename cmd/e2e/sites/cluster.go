@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,10 +22,12 @@ import (
 
 // cluster is the nodes of a layout. It is set up with the program's own commands, over links that already have their delays.
 type cluster struct {
-	layout                layout
-	net                   *network
-	binary, dir, settings string
+	layout                 layout
+	net                    *network
+	binary, root, settings string
 
+	equipment
+	dir     string             // in root
 	servers []*harness.Process // by node
 	tls     *tls.Config        // the administrator's
 	leader  int                // its site, when settle last returned
@@ -52,12 +55,16 @@ func nodeName(node int) string { return fmt.Sprint("n", node+1) }
 func apiAddress(node int) string { return address(node).String() + ":7443" }
 
 func (c *cluster) shell() harness.Shell {
-	return harness.Shell{Dir: c.dir, Env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir}}
+	return harness.Shell{Dir: c.dir, Env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "SOFTHSM2_CONF=softhsm2.conf"}}
 }
 
 // inside returns the arguments with which nsenter runs the program in a node's namespace.
 func (c *cluster) inside(node int, args ...string) []string {
-	return append([]string{"--net=" + c.net.hosts[node].path(), c.binary}, args...)
+	enter := []string{"--net=" + c.net.hosts[node].path()}
+	if c.names {
+		enter = append(enter, "unshare", "--mount", "sh", "-c", ownNames)
+	}
+	return slices.Concat(enter, []string{c.binary}, args)
 }
 
 // run calls the first node as the administrator. No argument contains a space.
@@ -75,8 +82,18 @@ func (c *cluster) insist(ctx context.Context, command string) error {
 	})
 }
 
-func (c *cluster) form(ctx context.Context) error {
-	c.servers = make([]*harness.Process, c.layout.nodes)
+// form replaces the nodes, if there are any, with a new cluster.
+func (c *cluster) form(ctx context.Context, e equipment) (err error) {
+	log.Print("setting up the cluster")
+	c.kill()
+	c.net.heal()
+	c.equipment, c.servers = e, make([]*harness.Process, c.layout.nodes)
+	if c.dir, err = os.MkdirTemp(c.root, ""); err != nil {
+		return err
+	}
+	if err := c.equip(ctx); err != nil {
+		return err
+	}
 	if err := c.start(ctx, 0, nil, "init", "--out", "admin"); err != nil {
 		return err
 	}
@@ -106,6 +123,7 @@ func (c *cluster) start(ctx context.Context, node int, token []byte, command ...
 	shell.Stdin = token
 	site := fmt.Sprint("site", c.layout.siteOf(node)+1)
 	command = append(command, "--config", file, "--node", name, "--api", address(node).String(), "--datacenter", site)
+	command = append(command, c.equipmentFlags(node)...)
 	if _, err := shell.Output(ctx, "nsenter", c.inside(node, command...)...); err != nil {
 		return err
 	}
@@ -116,7 +134,12 @@ func (c *cluster) start(ctx context.Context, node int, token []byte, command ...
 	if err != nil {
 		return err
 	}
-	server := c.shell().Command("nsenter", c.inside(node, "server", "--config", file)...)
+	return c.serve(node)
+}
+
+func (c *cluster) serve(node int) (err error) {
+	name := nodeName(node)
+	server := c.shell().Command("nsenter", c.inside(node, "server", "--config", filepath.Join(c.dir, name, "node.yaml"))...)
 	c.servers[node], err = harness.StartLogged(server, filepath.Join(c.dir, name+".log"))
 	return err
 }
@@ -208,7 +231,10 @@ func (c *cluster) loadCredentials(context.Context) error {
 type status struct {
 	Leader string
 	Nodes  []nodeStatus
+	Alerts []alertStatus
 }
+
+type alertStatus struct{ Name string }
 
 type nodeStatus struct {
 	Lease, Voter bool

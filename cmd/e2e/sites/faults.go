@@ -25,7 +25,7 @@ func faults() table {
 	columns := func(layout) []string {
 		return []string{"Event", "Longest gap in signing", "Longest gap in key creation", "Load"}
 	}
-	return table{columns, []row{
+	return table{"faults", columns, []row{
 		{"cut", "The link between the leader and the farthest site is cut", during(cutLink(true, true))},
 		{"cut-to-leader", "The same, only towards the leader", during(cutLink(true, false))},
 		{"cut-from-leader", "The same, only from the leader", during(cutLink(false, true))},
@@ -133,7 +133,7 @@ func losses(l layout) table {
 	columns := func(layout) []string {
 		return []string{"Event", "Lost", "Longest gap in signing elsewhere", "First key creation", "First acknowledged suspension"}
 	}
-	t := table{columns, []row{{"leader-lost", "The leader's site is lost", lose(1)}}}
+	t := table{"losses", columns, []row{{"leader-lost", "The leader's site is lost", lose(1)}}}
 	if l.sites() >= 5 {
 		t.rows = append(t.rows, row{"two-lost", "The leader's site and the one nearest to it are lost", lose(2)})
 	}

@@ -19,6 +19,7 @@ type quality struct {
 	delay time.Duration
 	loss  float64 // the share of packets that are dropped; 1 cuts the link
 	bits  int64   // per second; zero is unlimited
+	mtu   int     // larger packets are dropped; zero is unlimited
 }
 
 // link is one direction between two sites. It keeps packets in order.
@@ -53,7 +54,7 @@ func (l *link) send(to io.Writer, data []byte) {
 	defer l.mu.Unlock()
 	now := time.Now()
 	backlog := max(0, l.free.Sub(now))
-	if l.random.Float64() < l.quality.loss || backlog > routerBuffer {
+	if l.random.Float64() < l.quality.loss || backlog > routerBuffer || (l.quality.mtu > 0 && len(data) > l.quality.mtu) {
 		return
 	}
 	if l.quality.bits > 0 {

@@ -29,6 +29,7 @@ type options struct {
 
 // table is a part of the output.
 type table struct {
+	name    string
 	columns func(layout) []string
 	rows    []row
 }
@@ -39,14 +40,21 @@ type row struct {
 	measure     func(*cluster, context.Context) ([]string, error)
 }
 
-// tables are in the order in which they run: the leader is in the first site until the last of them.
-func tables(l layout) []table { return []table{latencies(), rates(), faults(), losses(l)} }
+// tables are in the order in which they run: the leader is in the first site until the losses.
+func tables(l layout) []table {
+	all := []table{latencies(), rates(), faults(), losses(l)}
+	if l.nodes == 3 {
+		all = append(all, sickness())
+	}
+	return all
+}
 
 func main() {
 	var o options
+	known := choices(append(tables(layouts["five"]), sickness()))
 	flag.StringVar(&o.layout, "layout", "three", "three (sites, with a node each) or five (sites, with nine nodes)")
 	flag.StringVar(&o.binary, "binary", "", "the `program` to measure; empty: build the checkout")
-	flag.StringVar(&o.only, "only", "", "the rows to run, comma separated: "+strings.Join(names(tables(layouts["five"])), ", "))
+	flag.StringVar(&o.only, "only", "", "the tables or rows to run, comma separated: "+strings.Join(known, ", "))
 	flag.StringVar(&o.settings, "settings", "", "a line of `YAML` to add to every node's settings, such as 'network: wan'")
 	flag.BoolVar(&o.keep, "keep", false, "keep the nodes' files and logs")
 	flag.Parse()
@@ -69,18 +77,29 @@ func names(all []table) (names []string) {
 	return names
 }
 
-// choose returns the tables with only the named rows, or with all rows if there are no names.
+// choices are the names of the tables and of their rows.
+func choices(all []table) (known []string) {
+	for _, t := range all {
+		known = append(known, t.name)
+	}
+	return append(known, names(all)...)
+}
+
+// choose returns the named tables and rows, or all if there are no names.
 func choose(all []table, only string) ([]table, error) {
 	if only == "" {
 		return all, nil
 	}
-	wanted, known := strings.Split(only, ","), names(all)
+	wanted, known := strings.Split(only, ","), choices(all)
 	for _, name := range wanted {
 		if !slices.Contains(known, name) {
 			return nil, fmt.Errorf("this layout has no row %q; use %s", name, strings.Join(known, ", "))
 		}
 	}
 	for i := range all {
+		if slices.Contains(wanted, all[i].name) {
+			continue
+		}
 		all[i].rows = slices.DeleteFunc(all[i].rows, func(r row) bool { return !slices.Contains(wanted, r.name) })
 	}
 	return slices.DeleteFunc(all, func(t table) bool { return len(t.rows) == 0 }), nil
@@ -109,19 +128,20 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.dir, err = os.MkdirTemp("", "conclave-sites-"); err != nil {
+	if c.root, err = os.MkdirTemp("", "conclave-sites-"); err != nil {
 		return err
 	}
 	defer func() {
 		if c.kill(); o.keep || err != nil && ctx.Err() == nil {
-			log.Print("the nodes' files and logs are in ", c.dir)
+			log.Print("the nodes' files and logs are in ", c.root)
 		} else {
-			err = errors.Join(err, os.RemoveAll(c.dir))
+			err = errors.Join(err, os.RemoveAll(c.root))
 		}
 	}()
-	log.Print("setting up the cluster")
-	if err := c.form(ctx); err != nil {
-		return err
+	if chosen[0].name != sickTable {
+		if err := c.form(ctx, equipment{}); err != nil {
+			return err
+		}
 	}
 	return c.print(ctx, chosen)
 }
@@ -134,7 +154,9 @@ func (c *cluster) print(ctx context.Context, all []table) (failed error) {
 		line(columns)
 		fmt.Printf("|%s\n", strings.Repeat("---|", len(columns)))
 		for _, r := range t.rows {
-			if err := c.settle(ctx); err != nil {
+			if t.name == sickTable { // its rows form their own clusters
+				c.leader = first
+			} else if err := c.settle(ctx); err != nil {
 				return errors.Join(failed, fmt.Errorf("before %s: %w", r.name, err))
 			}
 			log.Printf("%s, with the leader in site %d", r.name, c.leader+1)

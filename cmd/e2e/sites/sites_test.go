@@ -33,6 +33,7 @@ func TestALinkDelaysLimitsAndLoses(t *testing.T) {
 		"delay":     {quality{delay: 40 * ms}, 1000, 1000, 40 * ms},
 		"bandwidth": {quality{delay: 40 * ms, bits: 8_000_000}, 251, 251, (40 + 251) * ms},
 		"loss":      {quality{loss: 0.1}, 840, 960, 0},
+		"mtu":       {quality{mtu: 999}, 0, 0, 0},
 		"cut":       {quality{loss: 1}, 0, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -87,6 +88,9 @@ func TestRowsAreChosenByName(t *testing.T) {
 	chosen, err := choose(tables(layouts["five"]), "two-lost,create")
 	if err != nil || len(chosen) != 2 || !slices.Equal(names(chosen), []string{"create", "two-lost"}) {
 		t.Errorf("got %q in %d tables, %v", names(chosen), len(chosen), err)
+	}
+	if chosen, err := choose(tables(layouts["three"]), "sick"); err != nil || len(names(chosen)) != 6 {
+		t.Errorf("the table sick has %q, %v", names(chosen), err)
 	}
 	if _, err := choose(tables(layouts["three"]), "two-lost"); err == nil {
 		t.Error("three sites can lose two")

@@ -26,7 +26,7 @@ func latencies() table {
 		}
 		return all
 	}
-	return table{columns, []row{
+	return table{"latencies", columns, []row{
 		{"create", "Create a key", latency(creation(smallKey))},
 		{"wallet", "Sign with a wallet", latency((*client).pay)},
 		{"certificate", "Issue a certificate", latency((*client).issue)},
@@ -74,7 +74,7 @@ func rates() table {
 			return []string{fmt.Sprintf("%.0f", c.load(ctx, rateCallers, rateTime, w)), fmt.Sprintf("%.0f", limit)}, nil
 		}
 	}
-	return table{columns, []row{
+	return table{"rates", columns, []row{
 		{"create-rate", "Create a key", rate(creation(smallKey))},
 		{"wallet-rate", "Sign with a wallet", rate((*client).pay)},
 	}}
