@@ -108,3 +108,18 @@ func TestOpenConnectionsAreKeptWhenNoRouteWorks(t *testing.T) {
 		})
 	}
 }
+
+func TestASickNodeIsNotChosenAsRelay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(_ *testing.T, w *world) {
+		first := w.form(5)
+		clustertest.SlowDisk(w.nodes["n2"].storage, 200*time.Millisecond)
+		defer clustertest.SlowDisk(w.nodes["n2"].storage, 0)
+		w.within(time.Minute, "n2 is unfit", func() bool { return !first.MemberFitness()["n2"].Fit() })
+		w.net.DropOver("n1", "n3", 1400)
+		w.within(15*time.Second, "n4 relays", func() bool { return w.via("n1", "n3") == "n4" })
+	})
+}

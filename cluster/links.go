@@ -33,7 +33,7 @@ type Link struct {
 	RoundTrip time.Duration // of the direct path; 0 until it is measured. A silent link keeps its last value
 	Steady    bool          // RoundTrip rests on enough samples to act on it
 	Silent    bool          // the direct path does not answer now
-	Impaired  bool          // the direct path answers, but completes no new handshake or carries no full-size message
+	Impaired  bool          // the direct path answers, but fails its trials, and no device explains that
 	Via       NodeID        // the member that relays this node's connections; empty if they are direct, or no member can
 }
 
@@ -86,14 +86,14 @@ func newLinks(n *Node) *links {
 
 // Links returns this node's view of the path to each other member, sorted by name.
 func (n *Node) Links() []Link {
-	l, silence := n.links, n.silence()
+	l, silence, own := n.links, n.silence(), n.parts.fitness()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]Link, 0, len(l.peers))
 	for _, id := range slices.Sorted(maps.Keys(l.peers)) {
 		p := l.peers[id]
 		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence}
-		link.Impaired = !link.Silent && p.trials.impaired()
+		link.Impaired = !link.Silent && p.trials.impaired() && !own.DeviceFails && !p.report.Fitness.DeviceFails
 		if _, relays := l.detour(p.route.via, id, silence); relays {
 			link.Via = p.route.via
 		}

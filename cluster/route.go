@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,15 +119,20 @@ func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bo
 	return relay.roundTrip + onward, hears
 }
 
-// bestRelay returns the relay with the shortest detour to a member, or otherwise if there is none. The lock is held.
+// bestRelay returns the fittest relay to a member, and among equals the one with the shortest detour; or otherwise if
+// there is none. The lock is held.
 func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
-	best, shortest := otherwise, time.Duration(never)
-	for via := range l.peers {
-		if took, relays := l.detour(via, to, silence); relays && (took < shortest || took == shortest && via < best) {
-			best, shortest = via, took
+	var best NodeID
+	var shortest time.Duration
+	var fittest Fitness
+	for via, p := range l.peers {
+		took, relays := l.detour(via, to, silence)
+		better := cmp.Or(p.report.Fitness.compare(fittest), cmp.Compare(took, shortest), cmp.Compare(via, best)) < 0
+		if relays && (best == "" || better) {
+			best, shortest, fittest = via, took, p.report.Fitness
 		}
 	}
-	return best
+	return cmp.Or(best, otherwise)
 }
 
 // dial connects to a member on its present route.

@@ -145,7 +145,7 @@ func (c *cluster) slowLeader(ctx context.Context) (outcome, error) {
 }
 
 func (c *cluster) hsmLost(context.Context) (outcome, error) {
-	return c.handover("device-failing"), os.RemoveAll(filepath.Join(c.dir, "tokens"))
+	return c.handover("hsm-failing"), os.RemoveAll(filepath.Join(c.dir, "tokens"))
 }
 
 func (c *cluster) mtuHole(context.Context) (outcome, error) {

@@ -324,7 +324,7 @@ var Rules = []Rule{
 	{Name: "link-relayed", Severity: Warning, hold: linkHold, calm: networkCalm,
 		Why: "the link is slower, and depends on the relay", Next: "conclave status", what: relayed},
 	{Name: "link-impaired", Severity: Warning, hold: linkHold, calm: time.Minute,
-		Why:  "a node can stop serving; check the MTU and the firewall between the nodes, and their HSMs",
+		Why:  "a node can stop serving; check the MTU and the firewall between the nodes",
 		Next: "conclave status", what: impaired},
 	{Name: "dns-failing", Severity: Warning, hold: dnsHold, calm: time.Minute,
 		Why: "a node that changes its IP address will not be found", Next: "conclave help datacenters", what: unresolved},
