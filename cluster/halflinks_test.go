@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
 )
@@ -121,5 +123,28 @@ func TestASickNodeIsNotChosenAsRelay(t *testing.T) {
 		w.within(time.Minute, "n2 is unfit", func() bool { return !first.MemberFitness()["n2"].Fit() })
 		w.net.DropOver("n1", "n3", 1400)
 		w.within(15*time.Second, "n4 relays", func() bool { return w.via("n1", "n3") == "n4" })
+	})
+}
+
+// A snapshot that was stuck on a link arrives when the link is repaired, after later entries have come through a relay.
+func TestALateSnapshotDoesNotDiscreditItsLeader(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		term, follower := w.form(3).Term(), w.nodes["n2"]
+		w.kill("n3")
+		w.kill("n1")
+		leader := w.puppet("n1")
+		defer leader.stop()
+		late := &raft.InstallSnapshotRequest{
+			RPCHeader: leader.header, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: 2, LastLogTerm: term,
+			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+		}
+		var reply raft.InstallSnapshotResponse
+		err := leader.InstallSnapshot("", raft.ServerAddress(follower.Addr()), late, &reply, strings.NewReader(""))
+		if err == nil || reply.Success {
+			t.Errorf("the snapshot was not refused: %+v", reply)
+		}
+		if r, err := leader.append(follower, raft.AppendEntriesRequest{Term: term}); err != nil || !r.Success {
+			t.Errorf("the next heartbeat: %+v, %v", r, err)
+		}
 	})
 }

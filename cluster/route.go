@@ -93,7 +93,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 			if _, works := l.detour(p.trials.relay, id, silence); works && !relays {
 				via, p.trials.relay = p.trials.relay, ""
 			}
-		case !silent && (!relays || time.Since(p.unbroken) > directAgain):
+		case !silent && (!relays || (time.Since(p.unbroken) > directAgain && p.trials.failed == 0)):
 			via = ""
 		}
 		if via == p.route.via {

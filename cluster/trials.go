@@ -62,7 +62,7 @@ func (l *links) startTrials(ctx context.Context, p *peerLink, running *sync.Wait
 		return
 	}
 	t.began, t.failed, t.stalled = time.Now(), t.failed+1, t.stalled+1
-	if t.failed > 1 || time.Since(t.opened) > handshakePeriod {
+	if t.failed > 1 || p.route.via != "" || time.Since(t.opened) > handshakePeriod {
 		t.opened = time.Time{}
 		addr := p.addr
 		if t.failed > 1 {

@@ -25,6 +25,9 @@ func (ms *membership) undoes(command any) error {
 		lost, term = ms.replaces(q.Entries), q.Term
 	case *raft.InstallSnapshotRequest:
 		if term = q.Term; q.LastLogIndex < ms.committed() {
+			if n.logEndsIn(term) {
+				return errLateSnapshot
+			}
 			lost = q.LastLogIndex + 1
 		}
 	}
@@ -43,6 +46,18 @@ func (ms *membership) undoes(command any) error {
 		n.port.expel(map[machine]bool{machineIn(by): true})
 	}
 	return err
+}
+
+var errLateSnapshot = errors.New("cluster: the snapshot was delayed, and later entries have overtaken it")
+
+// logEndsIn reports whether this node's last entry is of a term. That term's leader then has the whole log.
+func (n *Node) logEndsIn(term uint64) bool {
+	r, err := n.running()
+	if err != nil {
+		return false
+	}
+	stats, want := r.Stats(), fmt.Sprint(term)
+	return stats["last_log_term"] == want || stats["last_snapshot_term"] == want
 }
 
 // committed is the last entry that this node knows to be: its state has it, or its journal has what came of it.

@@ -369,6 +369,20 @@ groups:
           summary: "module-hung: it cannot use keys or accept connections until the call returns or the node restarts."
           description: "Run conclave help devices."
 
+      - alert: ConclaveHsmFailing
+        expr: max by (job) (conclave_alert{name="hsm-failing"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "hsm-failing: that node cannot reliably use keys or accept connections."
+          description: "Run conclave help monitoring."
+
+      - alert: ConclaveDiskSlow
+        expr: max by (job) (conclave_alert{name="disk-slow"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "disk-slow: revocations and elections may have to wait for that disk."
+          description: "Run conclave help monitoring."
+
       - alert: ConclaveUsageLogSummarised
         expr: conclave_alert{name="usage-log-summarised"} == 1
         labels: {severity: warning}
@@ -494,6 +508,20 @@ groups:
         annotations:
           summary: "link-relayed: the link is slower, and depends on the relay."
           description: "Run conclave status."
+
+      - alert: ConclaveLinkImpaired
+        expr: conclave_alert{name="link-impaired"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "link-impaired: a node can stop serving; check the MTU and the firewall between the nodes."
+          description: "Run conclave status."
+
+      - alert: ConclaveDnsFailing
+        expr: conclave_alert{name="dns-failing"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "dns-failing: a node that changes its IP address will not be found."
+          description: "Run conclave help datacenters."
 
       - alert: ConclaveNetworkTimersLong
         expr: conclave_alert{name="network-timers-long"} == 1
