@@ -38,6 +38,10 @@ func (e *election) observe(term uint64, led bool, now time.Time) {
 		e.calmSince = now
 		return
 	}
+	// A quick success shows that the failures had another cause than slowness. They must not add up on a poor network.
+	for e.open && e.failed > 0 && LAN().Election<<e.failed > 4*now.Sub(e.entered) {
+		e.failed--
+	}
 	e.open, e.led = false, now
 	if now.Sub(e.calmSince) >= forgetFailure {
 		e.failed, e.calmSince = max(e.failed-1, 0), now
