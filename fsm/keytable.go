@@ -1,6 +1,10 @@
 package fsm
 
-import "reflect"
+import (
+	"maps"
+	"reflect"
+	"slices"
+)
 
 // keyTable is the kind of State.keys. Its records are unpacked keys.
 var keyTable = kind{
@@ -30,6 +34,16 @@ func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
 	var room Key
 	defer room.vacate()
 	s.keys.Ascend(first, func(name KeyName, p *storedKey) bool { return visit(name, p.unpack(&room)) })
+}
+
+// Algorithms lists the algorithms of the keys that are not destroyed, in order.
+func (s *State) Algorithms() []string {
+	found := map[string]bool{}
+	s.scanKeys(func(_ KeyName, k *Key) bool {
+		found[k.Algorithm] = true
+		return true
+	})
+	return slices.Sorted(maps.Keys(found))
 }
 
 // vacate clears the room of a scan. Code that wrongly keeps it then fails in a test with one key, too.

@@ -1,5 +1,7 @@
 package fsm
 
+import "strings"
+
 // Urgency says how soon a change must reach the increment of a scheduled backup. It is not part of the replicated state.
 type Urgency uint8
 
@@ -39,9 +41,10 @@ var urgencies = map[Action]Urgency{
 // Urgency returns how soon the changes of an action must be saved.
 func (a Action) Urgency() Urgency { return urgencies[a] }
 
-// Urgency is that of the event's action, except that a holder's renewal of their own client certificate is routine.
+// Urgency is that of the event's action, except that a holder's renewal of their own client certificate is routine. That event
+// is frozen, and names the holder only in its detail.
 func (e Event) Urgency() Urgency {
-	if e.Action == "certificate.issue" && e.Subject == (Certificate{Role: e.Actor.Role(), Name: e.Actor.Name()}).subject() {
+	if e.Action == "certificate.issue" && strings.HasPrefix(e.Detail, "role="+string(e.Actor.Role())+" name="+e.Actor.Name()+" ") {
 		return Routine
 	}
 	return e.Action.Urgency()

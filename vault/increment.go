@@ -31,19 +31,21 @@ func (b *Backups) SaveIncrement(ctx context.Context, w io.Writer, base *backup.B
 	return m, explained(err)
 }
 
-// NextMaterial returns the first event that brought new key material, from a leaf up to a size of the log; false if there is none.
-func (b *Backups) NextMaterial(ctx context.Context, leaf, size uint64) (fsm.Event, bool, error) {
+// EachEvent visits the events of the lifecycle log from a leaf up to a size.
+func (b *Backups) EachEvent(ctx context.Context, leaf, size uint64, visit func(fsm.Event)) error {
 	for data, err := range b.events(ctx, leaf, size) {
 		if err != nil {
-			return fsm.Event{}, false, err
+			return err
 		}
 		e, err := fsm.DecodeEvent(data)
-		if leaf = e.Leaf + 1; err != nil || e.BringsMaterial() {
-			return e, err == nil, err
+		if err != nil || e.Leaf >= size {
+			return err
 		}
+		visit(e)
+		leaf++
 	}
 	if leaf < size {
-		return fsm.Event{}, false, backup.ErrLog
+		return backup.ErrLog
 	}
-	return fsm.Event{}, false, nil
+	return nil
 }

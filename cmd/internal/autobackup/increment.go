@@ -1,6 +1,7 @@
 package autobackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,61 +9,84 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
 const incrementSuffix = ".increment"
 
-// leastOutgrown is the size from which an increment that is larger than its backup is replaced by a full one. Each increment repeats
-// the one before, so that a restore needs only two files.
-const leastOutgrown = 16 << 20
+// routineEvery is how long after the last backup or increment a routine change, such as a payment, causes another.
+const routineEvery = time.Hour
 
-// Increment is the file beside a backup with all that has changed since, up to the newest key material.
+// Each increment repeats the one before, so that a restore needs only two files. A full backup ends the repetition once the increments
+// together have outgrownFactor times the bytes of their backup, or of leastOutgrown if the backup is smaller.
+const (
+	outgrownFactor = 2
+	leastOutgrown  = 16 << 20
+)
+
+// Increment is the file beside a backup with all that has changed since.
 func Increment(backup string) string {
 	return strings.TrimSuffix(backup, backupSuffix) + incrementSuffix
 }
 
-// increments is what a schedule knows of key material that is newer than its last backup. Schedule.mu guards all but writing.
+// increments is what a schedule knows of the changes that are newer than its last backup. Schedule.mu guards all but writing.
 type increments struct {
-	started time.Time // of this process, which cannot have been late before
-	next    uint64    // leaf of the lifecycle log before which nothing is unsaved
-	since   time.Time // when the material at that leaf was made; zero: there is none
+	looked  time.Time // when the log was last read; the node cannot have been late with a new event before
+	backlog backlog
 	trouble string
 
-	wantsFull bool // no increment can or should be written to the last backup
-	wake      chan struct{}
+	wantsFull bool          // no increment can or should be written to the last backup
+	wake      chan struct{} // wakes the loop for backups
+	rebased   chan struct{} // wakes the loop for increments
 
 	writing sync.Mutex // held while one is written, which may hang longer than it is waited for
+}
+
+// backlog sums up the events of the lifecycle log that the last backup and its increment lack.
+type backlog struct {
+	from, next     uint64    // the leaves that were read
+	administrative uint64    // the size of the log after the last administrative change among them; 0: there is none
+	routine        bool      // whether a routine change is among them
+	due            time.Time // since when an increment has been due; zero: none is
+}
+
+// unsaved returns the backlog. It starts again when the files reach further, and also when they reach less far: a backup lacks what
+// happened while it was written, even if the increment of the previous backup has it. The caller holds s.mu.
+func (s *Schedule) unsaved() backlog {
+	if from := s.last.covered(); s.fresh.backlog.from != from {
+		return backlog{from: from, next: from}
+	}
+	return s.fresh.backlog
 }
 
 // covered is how many events the backup and its increment have.
 func (last saved) covered() uint64 { return max(last.Events, last.Increment) }
 
-// Unsaved is when the oldest key material was made that is not at the destination yet; zero if there is none.
-func (s *Schedule) Unsaved() time.Time {
+// Unsaved is since when a change has been due at the destination; zero if none is.
+func (s *Schedule) Unsaved() time.Time { return s.pending().due }
+
+func (s *Schedule) pending() backlog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.fresh.next < s.last.covered() {
-		return time.Time{}
-	}
-	return s.fresh.since
+	return s.unsaved()
 }
 
-// saveIncrement brings new key material to the destination: in an increment, or else by asking for a full backup.
+// saveIncrement brings the changes that are due to the destination: in an increment, or else by asking for a full backup.
 func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 	last, state := s.latest(), from.State()
 	if _, mastered := state.Master(); !mastered {
 		return
 	}
 	if last.Increment != 0 && !s.place.has(Increment(last.Name)) { // somebody removed it
-		last.Increment = 0
+		last.Increment, last.IncrementTime = 0, time.Time{}
 		s.mu.Lock()
-		s.last.Increment, s.last.IncrementIndex, s.fresh.next = 0, 0, 0
+		s.last.Increment, s.last.IncrementIndex, s.last.IncrementTime = 0, 0, time.Time{}
 		s.mu.Unlock()
 	}
 	var err error
 	switch {
-	case !s.noticeMaterial(ctx, from, last):
+	case !s.noticeChanges(ctx, from, last):
 	case last.base == nil || last.Shares != dealing(state): // this process has written no backup that the present shares open
 		s.askForFull()
 	default:
@@ -74,40 +98,49 @@ func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil && s.fresh.trouble == "" {
-		s.log.Error("key material made since the last backup is not saved yet; trying again", "err", err)
+		s.log.Error("changes made since the last backup are not saved yet; trying again", "err", err)
 	}
 	if s.fresh.trouble = ""; err != nil {
-		s.fresh.trouble = "key material made since the last backup is not saved next to it yet: " + err.Error()
+		s.fresh.trouble = "changes made since the last backup are not saved next to it yet: " + err.Error()
 	}
 }
 
-// noticeMaterial looks for unsaved key material in the lifecycle log. A log that cannot be read is taken to have some.
-func (s *Schedule) noticeMaterial(ctx context.Context, from Source, last saved) bool {
-	s.mu.Lock()
-	leaf, size := max(s.fresh.next, last.covered()), from.State().Tree().Size
-	s.mu.Unlock()
-	e, found, err := from.NextMaterial(ctx, leaf, size)
+// noticeChanges adds the new events to the backlog, and reports whether an increment is due. It is if the log cannot be read.
+func (s *Schedule) noticeChanges(ctx context.Context, from Source, last saved) bool {
+	b, now := s.pending(), s.now()
+	err := from.EachEvent(ctx, b.next, from.State().Tree().Size, func(e fsm.Event) {
+		b.next = e.Leaf + 1
+		b.routine = b.routine || e.Urgency() == fsm.Routine
+		if e.Urgency() == fsm.Administrative {
+			b.administrative, b.due = b.next, cmp.Or(b.due, later(e.Time.Time(), s.fresh.looked))
+		}
+	})
+	if err != nil || b.routine && elapsed(now, cmp.Or(last.IncrementTime, last.Time), routineEvery) {
+		b.due = cmp.Or(b.due, now)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch f := &s.fresh; {
-	case found:
-		if f.next, f.since = e.Leaf, e.Time.Time(); f.since.Before(f.started) {
-			f.since = f.started
-		}
-	case err == nil:
-		f.next, f.since = size, time.Time{}
-	case f.since.IsZero() || f.next != leaf:
-		f.next, f.since = leaf, s.now()
+	s.fresh.backlog, s.fresh.looked = b, now
+	return !s.unsaved().due.IsZero()
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
 	}
-	return found || err != nil
+	return b
 }
 
 func (s *Schedule) askForFull() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fresh.wantsFull = true
+	signal(s.fresh.wake)
+}
+
+func signal(wake chan<- struct{}) {
 	select {
-	case s.fresh.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
@@ -115,8 +148,10 @@ func (s *Schedule) askForFull() {
 func (s *Schedule) fullIsWanted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fresh.wantsFull && (s.fresh.next >= s.last.covered() && !s.fresh.since.IsZero() || s.last.outgrown)
+	return s.fresh.wantsFull && (!s.unsaved().due.IsZero() || s.last.outgrown())
 }
+
+func (last saved) outgrown() bool { return last.written > outgrownFactor*max(last.size, leastOutgrown) }
 
 func (s *Schedule) increment(ctx context.Context, from Source, last saved) error {
 	var m backup.Manifest
@@ -137,13 +172,13 @@ func (s *Schedule) increment(ctx context.Context, from Source, last saved) error
 	if err != nil {
 		return err
 	}
-	outgrown := size > max(last.size, leastOutgrown)
 	err = s.note(func(now *saved) {
 		if now.Name == last.Name { // else the next look does it beside the new one
-			now.Increment, now.IncrementIndex, now.outgrown = m.Log.Size, m.Index, outgrown
+			now.Increment, now.IncrementIndex, now.IncrementTime = m.Log.Size, m.Index, s.now()
+			now.written += size
 		}
 	})
-	if outgrown {
+	if s.latest().outgrown() {
 		s.askForFull()
 	}
 	return err

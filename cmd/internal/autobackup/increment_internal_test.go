@@ -3,9 +3,11 @@ package autobackup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,7 +69,6 @@ func TestNewMaterialGoesIntoAnIncrement(t *testing.T) {
 	cfg := config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 1}
 	r := newRig(t, cfg)
 	r.after(0)
-	r.restrict(fsm.ActionSuspend)
 	r.look()
 	r.wantFiles(dir, "20300131T120000Z.backup")
 	for _, name := range []fsm.KeyName{"a", "b"} {
@@ -88,10 +89,123 @@ func TestNewMaterialGoesIntoAnIncrement(t *testing.T) {
 	r.create("c")
 	r.look()
 	r.look()
-	r.wantFiles(dir, "20300131T120600Z.backup")
+	r.wantFiles(dir, "20300131T120000Z.backup", "20300131T120000Z.increment", "20300131T120600Z.backup")
 	r.create("d")
 	r.look()
 	r.wantSaved(dir)
+}
+
+func (r *rig) mount(folder string) {
+	r.c.Propose(fsm.SetMount{Mount: fsm.Mount{Folder: folder, Path: folder, Disabled: true}})
+}
+
+// saves reports whether the next look writes an increment or a backup.
+func (r *rig) saves() bool {
+	before := r.last.covered()
+	r.look()
+	return r.last.covered() != before
+}
+
+func TestAnIncrementFollowsAdministrativeChanges(t *testing.T) {
+	dir := t.TempDir()
+	for _, cfg := range []config.Backup{
+		{Every: 24 * time.Hour, Directory: dir, Keep: 1},
+		{Every: 24 * time.Hour, Command: []string{"sh", "-c", `cat >"$0/$1"`, dir, "{name}"}},
+	} {
+		r := newRig(t, cfg)
+		r.after(0)
+		r.mount("before-a-restart")
+		if r.start(cfg); !r.saves() {
+			t.Error("a change just before a restart is not saved")
+		}
+		for i, change := range []func(){
+			func() { r.mount("legacy") },
+			func() { r.restrict(fsm.ActionSuspend) },
+			func() { r.restrict(fsm.ActionResume) },
+			func() { r.c.Client(fsm.RoleUser, "kim") },
+		} {
+			if change(); !r.saves() || r.saves() {
+				t.Fatalf("change %d does not cause exactly one increment", i)
+			}
+		}
+		r.wantSaved(dir)
+	}
+}
+
+func TestRoutineChangesWaitAnHourAndUsesCauseNothing(t *testing.T) {
+	cfg := config.Backup{Every: 24 * time.Hour, Directory: t.TempDir(), Keep: 1}
+	r := newRig(t, cfg)
+	r.after(0)
+	var at []int
+	for minute := 1; minute <= 250; minute++ {
+		switch minute {
+		case 1, 30, 61, 90:
+			r.c.Client(fsm.RoleAdministrator, r.c.Admin.ID.Name()) // a renewal
+		case 100, 190:
+			r.start(cfg)
+		case 130, 200:
+			r.c.Propose(fsm.UseKey{Name: "k", Operation: fsm.OpSign})
+		}
+		if r.saves() {
+			at = append(at, minute)
+		}
+		if !r.Unsaved().IsZero() {
+			t.Fatalf("minute %d: a change counts as late", minute)
+		}
+	}
+	if !slices.Equal(at, []int{60, 120}) {
+		t.Errorf("saved at minutes %v", at)
+	}
+}
+
+// slowBackup is a node on which something happens while a full backup is written.
+type slowBackup struct {
+	Source
+	meanwhile func()
+}
+
+func (s slowBackup) SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
+	defer s.meanwhile()
+	return s.Source.SaveBase(ctx, w)
+}
+
+func TestAChangeDuringABackupIsSavedNextToIt(t *testing.T) {
+	dir := t.TempDir()
+	r := newRig(t, config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 1})
+	r.after(0)
+	r.from = slowBackup{r.from, func() {
+		r.create("a")
+		r.saveIncrement(t.Context(), r.from) // next to the old backup
+		r.saveIncrement(t.Context(), r.from)
+	}}
+	r.after(24 * time.Hour)
+	r.look()
+	r.wantSaved(dir)
+}
+
+func TestExtraBackupsDisplaceNoScheduledOne(t *testing.T) {
+	dir := t.TempDir()
+	cfg := config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 3}
+	r := newRig(t, cfg)
+	r.after(0)
+	for i := range 11 {
+		r.start(cfg)
+		r.create(fsm.KeyName(fmt.Sprint("key-", i)))
+		r.clock = r.clock.Add(8*time.Hour - time.Minute)
+		r.look()
+	}
+	r.wantFiles(dir, "20300201T120000Z.backup", "20300202T120000Z.backup", "20300203T120000Z.backup", "20300204T040000Z.backup")
+}
+
+func TestRepeatedIncrementsEndInAFullBackup(t *testing.T) {
+	r := newRig(t, config.Backup{Every: 24 * time.Hour, Directory: t.TempDir(), Keep: 1})
+	r.after(0)
+	first := r.last.Name
+	r.last.written = outgrownFactor * leastOutgrown
+	r.mount("legacy")
+	if r.look(); r.last.Name == first || r.last.written != 0 {
+		t.Errorf("the last backup is %+v", r.last)
+	}
 }
 
 // noIncrements is a node whose increments cannot be written.
@@ -101,17 +215,19 @@ func (noIncrements) SaveIncrement(context.Context, io.Writer, *backup.Base) (bac
 	return backup.Manifest{}, errors.New("the disk failed")
 }
 
-func TestUnsavedMaterialIsReported(t *testing.T) {
+func TestAnUnsavedChangeIsReported(t *testing.T) {
 	dir := t.TempDir()
 	r := newRig(t, config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 1})
 	r.after(0)
 	well := r.from
 	r.from = noIncrements{well}
-	r.create("a")
+	r.mount("legacy")
 	r.look()
 	if r.Unsaved().IsZero() || !strings.Contains(r.Status().Error, "the disk failed") {
 		t.Errorf("unsaved since %v: %+v", r.Unsaved(), r.Status())
 	}
+	r.after(0)
+	r.wantFiles(dir, "20300131T120000Z.backup", "20300131T120000Z.restrictions")
 	r.from = well
 	r.look()
 	if r.wantSaved(dir); r.Status().Error != "" {

@@ -64,8 +64,8 @@ func (c command) put(ctx context.Context, name string, write func(context.Contex
 	return nil
 }
 
-func (command) has(string) bool        { return true }
-func (command) keep(int, string) error { return nil }
+func (command) has(string) bool                       { return true }
+func (command) keep(int, time.Duration, string) error { return nil }
 
 // tail is the end of what a program said.
 type tail struct{ kept bytes.Buffer }

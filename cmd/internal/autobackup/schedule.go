@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// lookEvery is how often the schedule looks what is due: what took a right away is beside the backup within a minute.
+	// lookEvery is how often the schedule looks what is due: an administrative change is beside the backup within a minute.
 	lookEvery = 20 * time.Second
 	// tryAgain is how soon a failed backup is tried again, if the next one is not due before.
 	tryAgain = 5 * time.Minute
@@ -39,7 +39,7 @@ const (
 type Source interface {
 	SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *backup.Base, error)
 	SaveIncrement(ctx context.Context, w io.Writer, base *backup.Base) (backup.Manifest, error)
-	NextMaterial(ctx context.Context, leaf, size uint64) (fsm.Event, bool, error)
+	EachEvent(ctx context.Context, leaf, size uint64, visit func(fsm.Event)) error
 	SaveRestrictions(ctx context.Context, w io.Writer, since uint64) (backup.Manifest, error)
 	State() *fsm.State
 }
@@ -78,15 +78,18 @@ type saved struct {
 	// Mounted is the directory, if that was on another file system than the node's data.
 	Mounted string `json:"mounted,omitempty"`
 	// Increment is how many events the lifecycle log of its increment ends with; 0: it has none.
-	Increment      uint64 `json:"increment,omitempty"`
-	IncrementIndex uint64 `json:"increment_index,omitempty"`
+	Increment      uint64    `json:"increment,omitempty"`
+	IncrementIndex uint64    `json:"increment_index,omitempty"`
+	IncrementTime  time.Time `json:"increment_time,omitzero"`
 	// Restrictions is the same for its file of restrictions.
 	Restrictions uint64 `json:"restrictions,omitempty"`
+	// Scheduled is, for an extra backup, the time of the last scheduled one. Extra backups do not move the schedule.
+	Scheduled time.Time `json:"scheduled,omitzero"`
 
 	// Only the process that wrote the backup knows these.
-	base     *backup.Base
-	size     counter
-	outgrown bool // by its increment
+	base    *backup.Base
+	size    counter
+	written counter // by all of its increments
 }
 
 // place is where backups go.
@@ -96,14 +99,14 @@ type place interface {
 	// has reports whether a backup is still there, as far as that can be known.
 	has(name string) bool
 	// keep removes all but some, of which the newest one is named: a clock that was ahead gave others later names.
-	keep(n int, newest string) error
+	keep(n int, every time.Duration, newest string) error
 }
 
 // NewSchedule makes a schedule, and starts nothing. notes is a file in the node's data directory.
 func NewSchedule(cfg config.Backup, node, notes string, log *slog.Logger) *Schedule {
 	s := &Schedule{cfg: cfg, node: node, notes: notes, log: log, now: time.Now, device: device}
 	s.place = command{args: cfg.Command, spool: filepath.Dir(notes)}
-	s.fresh.started, s.fresh.wake = time.Now(), make(chan struct{}, 1)
+	s.fresh.looked, s.fresh.wake, s.fresh.rebased = time.Now(), make(chan struct{}, 1), make(chan struct{}, 1)
 	if cfg.Directory != "" {
 		s.place = directory(cfg.Directory)
 	}
@@ -143,7 +146,7 @@ func (s *Schedule) Run(ctx context.Context, from Source) error {
 	}
 	repeat(s.saveBackup, s.fresh.wake)
 	repeat(s.saveRestrictions, nil)
-	repeat(s.saveIncrement, nil)
+	repeat(s.saveIncrement, s.fresh.rebased)
 	return g.Wait()
 }
 
@@ -191,7 +194,7 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	if last.Name != "" && !s.place.has(last.Name) { // somebody removed it, or the disk is away: there is none to speak of
 		last = saved{Mounted: last.Mounted}
 		s.mu.Lock()
-		s.last, s.fresh.next = last, 0
+		s.last = last
 		s.mu.Unlock()
 	}
 	if _, mastered := state.Master(); !mastered || !s.due(now, last, state) { // without a master nobody could open it
@@ -203,7 +206,11 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	}
 	if err == nil {
 		s.log.Info("backup saved", "name", fresh.Name, "index", fresh.Index)
+		if !elapsed(now, last.scheduled(), s.cfg.Every) {
+			fresh.Scheduled = last.scheduled()
+		}
 		err = s.note(func(last *saved) { *last, s.fresh.wantsFull = *fresh, false })
+		signal(s.fresh.rebased)
 	}
 	trouble := ""
 	if s.again = (time.Time{}); err != nil {
@@ -216,15 +223,16 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	if err != nil {
 		return
 	}
-	if err := s.place.keep(s.cfg.Keep, fresh.Name); err != nil {
+	if err := s.place.keep(s.cfg.Keep, s.cfg.Every, fresh.Name); err != nil {
 		s.log.Warn("old backups could not be removed", "err", err)
 	}
 }
 
 func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 	last, newest := s.latest(), from.State().Barriers().LastRestriction()
-	// The file also follows each increment, because it is what shows that an increment is missing or stale.
-	due := newest > last.Restriction || last.Increment > last.Restrictions || last.Restrictions != 0 && !s.place.has(Restrictions(last.Name))
+	// The file also follows each increment, written or not, because it is what shows that an increment is missing or stale.
+	changed := max(last.Increment, s.pending().administrative)
+	due := newest > last.Restriction || changed > last.Restrictions || last.Restrictions != 0 && !s.place.has(Restrictions(last.Name))
 	// Under another master the file would not open with its backup, and would replace one that does.
 	rotated := last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration
 	if last.Name == "" || !due || rotated { // a new backup may have what could not be saved beside the one before
@@ -260,10 +268,21 @@ func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 
 // due also says yes if the clock was wrong, then or now, if the cluster has gone back behind the last backup, and if other shares have come into force.
 func (s *Schedule) due(now time.Time, last saved, state *fsm.State) bool {
-	age := now.Sub(last.Time)
+	if now.Unix() == last.Time.Unix() { // the file would have the same name, and inherit companions that do not fit it
+		return false
+	}
 	another := state.Applied() >= last.Index && state.Tree().Size < last.Events
 	dealt := state.Applied() >= last.Index && last.Shares != dealing(state)
-	return !now.Before(s.again) && (age >= s.cfg.Every || age < 0 || another || dealt || s.fullIsWanted())
+	return !now.Before(s.again) && (elapsed(now, last.scheduled(), s.cfg.Every) || now.Before(last.Time) ||
+		another || dealt || s.fullIsWanted())
+}
+
+func (last saved) scheduled() time.Time { return cmp.Or(last.Scheduled, last.Time) }
+
+// elapsed reports whether an interval has passed, or the clock was set back. It goes by the wall clock, as the names of files do.
+func elapsed(now, since time.Time, interval time.Duration) bool {
+	age := now.Round(0).Sub(since)
+	return age >= interval || age < 0
 }
 
 func dealing(s *fsm.State) fsm.CeremonyID {
@@ -411,19 +430,20 @@ func (d directory) has(name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// keep removes the oldest backups of this node with what lies beside them, and drafts that a crash left.
+// keep removes the surplus backups of this node with what lies beside them, and drafts that a crash left.
 // Names of the future stay and do not count: either their clock was ahead, or this one is behind.
-func (d directory) keep(n int, newest string) error {
+func (d directory) keep(n int, every time.Duration, newest string) error {
 	prefix := newest[:len(newest)-len(stampLayout+backupSuffix)]
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
 		return err
 	}
-	var stamps, drafts []string
+	var stamps []time.Time // ascending, as the entries are
+	var drafts []string
 	for _, e := range entries {
 		stamp, ours := strings.CutPrefix(e.Name(), prefix)
-		if _, err := time.Parse(stampLayout+backupSuffix, stamp); ours && err == nil && e.Name() < newest {
-			stamps = append(stamps, strings.TrimSuffix(e.Name(), backupSuffix))
+		if at, err := time.Parse(stampLayout+backupSuffix, stamp); ours && err == nil && e.Name() <= newest {
+			stamps = append(stamps, at)
 		}
 		if strings.HasPrefix(e.Name(), "."+prefix) {
 			drafts = append(drafts, strings.TrimPrefix(strings.TrimSuffix(e.Name(), ".new"), "."))
@@ -432,9 +452,9 @@ func (d directory) keep(n int, newest string) error {
 	for _, name := range drafts {
 		wholefile.DropDraft(filepath.Join(string(d), name))
 	}
-	slices.Sort(stamps)
 	var errs []error
-	for _, old := range stamps[:max(0, len(stamps)+1-n)] {
+	for _, at := range surplus(stamps, n, every) {
+		old := prefix + at.Format(stampLayout)
 		for _, suffix := range []string{restrictionsSuffix, incrementSuffix, backupSuffix} {
 			if err := os.Remove(filepath.Join(string(d), old+suffix)); !errors.Is(err, fs.ErrNotExist) {
 				errs = append(errs, err)
@@ -442,4 +462,19 @@ func (d directory) keep(n int, newest string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// surplus selects the backups to remove, from ascending times. A backup is extra if it follows the last scheduled one within the interval.
+// The last n scheduled backups stay, and so does the newest of all. Other extra backups stay only while there are no more than n in all.
+func surplus(all []time.Time, n int, every time.Duration) []time.Time {
+	var scheduled, extra []time.Time
+	for i, at := range all {
+		switch {
+		case i == 0 || at.Sub(scheduled[len(scheduled)-1]) >= every.Truncate(time.Second):
+			scheduled = append(scheduled, at)
+		case i < len(all)-1:
+			extra = append(extra, at)
+		}
+	}
+	return slices.Concat(scheduled[:max(0, len(scheduled)-n)], extra[:min(len(extra), max(0, len(all)-n))])
 }

@@ -346,7 +346,7 @@ func TestBackupsOfTheFuturePushNoneOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := directory(dir).keep(3, name(0)); err != nil {
+	if err := directory(dir).keep(3, 24*time.Hour, name(0)); err != nil {
 		t.Fatal(err)
 	}
 	for _, day := range days {

@@ -240,7 +240,7 @@ type Backup struct {
 	Every time.Duration `yaml:"every"`
 	// Directory receives the backups. Give either directory or command.
 	Directory string `yaml:"directory"`
-	// Keep is the number of backups that stay in the directory. Default: 7.
+	// Keep is the number of scheduled backups that stay in the directory. One extra backup may stay besides. Default: 7.
 	Keep int `yaml:"keep"`
 	// Command is a program and its arguments. It gets each file on standard input, and {name} in an argument is replaced by the file's name.
 	Command []string `yaml:"command"`

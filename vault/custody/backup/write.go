@@ -12,8 +12,6 @@ import (
 	"hash"
 	"io"
 	"iter"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -151,23 +149,8 @@ func (s Source) manifest(signer note.Signer) (Manifest, error) {
 	return Manifest{
 		Level:   s.State.FeatureLevel(),
 		Cluster: s.State.ClusterID(), Epoch: s.State.Cluster().Epoch, Index: s.State.Applied(), Time: s.State.Time().Time(), Written: s.Now.UTC(), Node: s.Node, Alone: s.Alone, Identity: public, Software: s.Software,
-		Digest: s.State.Digest(), Log: tree, First: s.State.Cluster().Floor.Leaf, Checkpoint: checkpoint, Algorithms: algorithms(s.State), Master: master, Rosters: s.State.Rosters(),
+		Digest: s.State.Digest(), Log: tree, First: s.State.Cluster().Floor.Leaf, Checkpoint: checkpoint, Algorithms: s.State.Algorithms(), Master: master, Rosters: s.State.Rosters(),
 	}, nil
-}
-
-// algorithms of the keys that live.
-func algorithms(s *fsm.State) []string {
-	found := map[string]bool{}
-	for after := fsm.KeyName(""); ; {
-		page := s.Keys("", after, 1000)
-		if len(page) == 0 {
-			return slices.Sorted(maps.Keys(found))
-		}
-		for _, k := range page {
-			found[k.Algorithm] = true
-		}
-		after = page[len(page)-1].Name
-	}
 }
 
 func (s Source) writeLog(w io.Writer) error {

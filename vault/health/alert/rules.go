@@ -45,7 +45,7 @@ type Facts struct {
 	BackupEvery  time.Duration
 	BackupAt     time.Time
 	BackupFailed bool
-	// Unsaved is when the oldest key material was made that the node has not brought to its backup destination; zero: there is none.
+	// Unsaved is since when a change has been due at the backup destination of the node; zero: none is.
 	Unsaved time.Time
 	// BackedUp is true if this node has ever written a backup, by itself or for a client.
 	BackedUp bool
@@ -198,7 +198,7 @@ var Rules = []Rule{
 		Why: "data that the new keys protect is lost with the cluster", Next: "conclave status",
 		what: func(f Facts) string {
 			return when(!f.Unsaved.IsZero() && f.Now.Time().Sub(f.Unsaved) >= savedWithin,
-				"key material made since %s is not at the backup destination", f.Unsaved.UTC().Format("2006-01-02 15:04 MST"))
+				"keys or other changes made since %s are not at the backup destination", f.Unsaved.UTC().Format("2006-01-02 15:04 MST"))
 		}},
 	{Name: "node-certificate-ending", Severity: Critical, hold: 15 * time.Minute, Why: "clients will refuse the node; it is renewed only while a node is unsealed", Next: "conclave help certificates",
 		what: func(f Facts) string { return ending(f, "the node's certificate", f.Certificate, nodeCertificateWithin) }},
