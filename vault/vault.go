@@ -55,10 +55,10 @@ type Config struct {
 	Network func() topology.View
 	// CommitTime is how long slow disks may now delay a write; nil: not at all.
 	CommitTime func() time.Duration
-	Token   hsm.Token
-	Keys    guard.KeyUse
-	Replica *replica.Replica
-	Journal *journal.Journal
+	Token      hsm.Token
+	Keys       guard.KeyUse
+	Replica    *replica.Replica
+	Journal    *journal.Journal
 	// Shortening lets old events leave the journal; zero: none does.
 	Shortening record.Shortening
 	// Usage is where each use of a key is recorded before its result leaves; whoever builds a vault runs it.
