@@ -202,6 +202,10 @@ func (c *cluster) unseal(ctx context.Context) error {
 
 // furnish creates what the clients use.
 func (c *cluster) furnish(ctx context.Context) error {
+	if c.device { // SoftHSM cannot wrap Ed25519 keys, and the row needs only a signer
+		_, err := c.run(ctx, "key create signer --algorithm ecdsa-p256")
+		return err
+	}
 	if err := os.WriteFile(filepath.Join(c.dir, "rules.yaml"), []byte(walletRules), 0o600); err != nil {
 		return err
 	}
