@@ -32,9 +32,9 @@ type Fitness struct {
 	DiskSlow    bool
 	DiskStalled bool // the disk is so slow, or hangs, that a quorum should not depend on it; implies DiskSlow
 	DeviceFails bool // the device does not sign, hangs, or comes and goes, so the node cannot rely on new connections
-	// RelayedLinks counts the members that the node reaches only through another. Either end may be at fault, so
+	// FaultyLinks counts the members that the node reaches only through another. Either end may be at fault, so
 	// these links order the nodes but make none unfit.
-	RelayedLinks uint32
+	FaultyLinks uint32
 }
 
 // Fit reports whether the node's disk and device work well.
@@ -55,7 +55,7 @@ func (f Fitness) grade() int {
 
 // compare sorts the fitter node first.
 func (f Fitness) compare(other Fitness) int {
-	return cmp.Or(cmp.Compare(f.grade(), other.grade()), cmp.Compare(f.RelayedLinks, other.RelayedLinks))
+	return cmp.Or(cmp.Compare(f.grade(), other.grade()), cmp.Compare(f.FaultyLinks, other.FaultyLinks))
 }
 
 // relieves reports whether the node is so much fitter than a leader that it should take over. It never holds in both
@@ -72,7 +72,7 @@ func (n *Node) Fitness() Fitness {
 	f := n.parts.fitness()
 	for _, l := range n.Links() {
 		if l.Via != "" {
-			f.RelayedLinks++
+			f.FaultyLinks++
 		}
 	}
 	return f

@@ -15,7 +15,7 @@ func fitnessOf(n *vaultpb.NodeStatus) topology.Fitness {
 	f := n.GetFitness()
 	return topology.Fitness{
 		DiskLatency: f.GetDiskLatency().AsDuration(), DiskSlow: f.GetDiskSlow(), DiskStalled: f.GetDiskStalled(),
-		DeviceFails: f.GetDeviceFails(), RelayedLinks: f.GetRelayedLinks(),
+		DeviceFails: f.GetDeviceFails(), FaultyLinks: f.GetFaultyLinks(),
 	}
 }
 

@@ -104,7 +104,7 @@ func fitnessToPB(f *topology.Fitness) *vaultpb.NodeFitness {
 	}
 	return &vaultpb.NodeFitness{
 		DiskLatency: period(f.DiskLatency), DiskSlow: f.DiskSlow, DiskStalled: f.DiskStalled, DeviceFails: f.DeviceFails,
-		RelayedLinks: f.RelayedLinks,
+		FaultyLinks: f.FaultyLinks,
 	}
 }
 

@@ -10571,11 +10571,11 @@ func (x *NodeStatus) GetFitness() *NodeFitness {
 // NodeFitness is how well a node's disk, HSM and links work, by its own probes.
 type NodeFitness struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	DiskLatency   *durationpb.Duration   `protobuf:"bytes,1,opt,name=disk_latency,json=diskLatency,proto3" json:"disk_latency,omitempty"`     // of an fsync, over the last half minute; absent: not measured yet
-	DiskSlow      bool                   `protobuf:"varint,2,opt,name=disk_slow,json=diskSlow,proto3" json:"disk_slow,omitempty"`             // most fsyncs take 100 ms or more, or did until recently
-	DiskStalled   bool                   `protobuf:"varint,3,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`    // fsyncs take a second or more, hang or fail; implies disk_slow
-	DeviceFails   bool                   `protobuf:"varint,4,opt,name=device_fails,json=deviceFails,proto3" json:"device_fails,omitempty"`    // its HSM does not sign, hangs, or comes and goes
-	RelayedLinks  uint32                 `protobuf:"varint,5,opt,name=relayed_links,json=relayedLinks,proto3" json:"relayed_links,omitempty"` // the number of members that it reaches only through a relay
+	DiskLatency   *durationpb.Duration   `protobuf:"bytes,1,opt,name=disk_latency,json=diskLatency,proto3" json:"disk_latency,omitempty"`  // of an fsync, over the last half minute; absent: not measured yet
+	DiskSlow      bool                   `protobuf:"varint,2,opt,name=disk_slow,json=diskSlow,proto3" json:"disk_slow,omitempty"`          // most fsyncs take 100 ms or more, or did until recently
+	DiskStalled   bool                   `protobuf:"varint,3,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"` // fsyncs take a second or more, hang or fail; implies disk_slow
+	DeviceFails   bool                   `protobuf:"varint,4,opt,name=device_fails,json=deviceFails,proto3" json:"device_fails,omitempty"` // its HSM does not sign, hangs, or comes and goes
+	FaultyLinks   uint32                 `protobuf:"varint,5,opt,name=faulty_links,json=faultyLinks,proto3" json:"faulty_links,omitempty"` // the number of its links that are relayed, or fail at handshakes or full-size messages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10638,9 +10638,9 @@ func (x *NodeFitness) GetDeviceFails() bool {
 	return false
 }
 
-func (x *NodeFitness) GetRelayedLinks() uint32 {
+func (x *NodeFitness) GetFaultyLinks() uint32 {
 	if x != nil {
-		return x.RelayedLinks
+		return x.FaultyLinks
 	}
 	return 0
 }
@@ -30553,13 +30553,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\anetwork\x18e \x01(\tR\anetwork\x12!\n" +
 	"\facross_sites\x18f \x01(\bR\vacrossSites\x121\n" +
 	"\x05links\x18g \x03(\v2\x1b.conclave.vault.v1.NodeLinkR\x05links\x128\n" +
-	"\afitness\x18h \x01(\v2\x1e.conclave.vault.v1.NodeFitnessR\afitness\"\xd3\x01\n" +
+	"\afitness\x18h \x01(\v2\x1e.conclave.vault.v1.NodeFitnessR\afitness\"\xd1\x01\n" +
 	"\vNodeFitness\x12<\n" +
 	"\fdisk_latency\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\vdiskLatency\x12\x1b\n" +
 	"\tdisk_slow\x18\x02 \x01(\bR\bdiskSlow\x12!\n" +
 	"\fdisk_stalled\x18\x03 \x01(\bR\vdiskStalled\x12!\n" +
-	"\fdevice_fails\x18\x04 \x01(\bR\vdeviceFails\x12#\n" +
-	"\rrelayed_links\x18\x05 \x01(\rR\frelayedLinks\"\xb0\x01\n" +
+	"\fdevice_fails\x18\x04 \x01(\bR\vdeviceFails\x12!\n" +
+	"\ffaulty_links\x18\x05 \x01(\rR\vfaultyLinks\"\xb0\x01\n" +
 	"\bNodeLink\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x128\n" +
 	"\n" +

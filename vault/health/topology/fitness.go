@@ -8,11 +8,11 @@ import (
 
 // Fitness is how well a node's disk, device and links work. cluster.Fitness explains the fields.
 type Fitness struct {
-	DiskLatency  time.Duration `cbor:"disk_latency"`
-	DiskSlow     bool          `cbor:"disk_slow"`
-	DiskStalled  bool          `cbor:"disk_stalled"`
-	DeviceFails  bool          `cbor:"device_fails"`
-	RelayedLinks uint32        `cbor:"relayed_links"`
+	DiskLatency time.Duration `cbor:"disk_latency"`
+	DiskSlow    bool          `cbor:"disk_slow"`
+	DiskStalled bool          `cbor:"disk_stalled"`
+	DeviceFails bool          `cbor:"device_fails"`
+	FaultyLinks uint32        `cbor:"faulty_links"`
 }
 
 // FitnessIn returns each node's fitness by its own view, or else as another node has heard it.
