@@ -32,8 +32,8 @@ type Fitness struct {
 	DiskSlow    bool
 	DiskStalled bool // the disk is so slow, or hangs, that a quorum should not depend on it; implies DiskSlow
 	DeviceFails bool // the device does not sign, hangs, or comes and goes, so the node cannot rely on new connections
-	// FaultyLinks counts the members that the node reaches only through another. Either end may be at fault, so
-	// these links order the nodes but make none unfit.
+	// FaultyLinks counts the links that are relayed or impaired. Either end may be at fault, so these links order
+	// the nodes but make none unfit.
 	FaultyLinks uint32
 }
 
@@ -71,7 +71,7 @@ func (f Fitness) relieves(leader Fitness) bool {
 func (n *Node) Fitness() Fitness {
 	f := n.parts.fitness()
 	for _, l := range n.Links() {
-		if l.Via != "" {
+		if l.Via != "" || l.Impaired {
 			f.FaultyLinks++
 		}
 	}
@@ -85,6 +85,17 @@ func (n *Node) MemberFitness() map[NodeID]Fitness {
 		all[id] = r.Fitness
 	}
 	return all
+}
+
+// shutOut reports whether the fault of the links is at this node's end: all that answer are impaired, in one direction
+// or the other. Like a failing device, that would keep a restarted node from its leader.
+func (n *Node) shutOut(own Fitness, reports map[NodeID]linkReport) bool {
+	for _, r := range reports {
+		if _, heard := r.Hears[n.cfg.ID]; heard || r.Distance == unreported {
+			return own.FaultyLinks > 0 && !slices.ContainsFunc(n.Links(), func(l Link) bool { return !l.Impaired && !l.Silent })
+		}
+	}
+	return true
 }
 
 // reports returns the members' answers to the probes, as far as they describe the present.

@@ -91,6 +91,11 @@ func TestFitnessMovesTheLeadershipOnlyWhereThatHelps(t *testing.T) {
 			w.start("n3")
 			devices(30*time.Second, k["n1"])
 		}},
+		"the leader can open no connection": {fit: true, handovers: 1, fault: func(w *world, _ keys) {
+			w.net.DropDials("n1", "n2")
+			w.net.DropDials("n1", "n3")
+			time.Sleep(2 * time.Minute)
+		}},
 		"losses between the probes": {handovers: 1, fault: func(_ *world, k keys) {
 			for range 6 {
 				k["n1"].losses.Add(1)

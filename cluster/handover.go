@@ -26,6 +26,9 @@ const (
 	// escapeLooks is the same for an unfit leader. The two looks are more than a lookPeriod apart, so that a fault
 	// that begins or ends on all nodes at once moves nothing.
 	escapeLooks = 2
+	// shutOutLooks is longer, because members do not report a link in its first seconds, and notice a fault of all
+	// links up to a handshakePeriod apart.
+	shutOutLooks = 6
 	// A node that has handed over waits before it does so again: the first pause, and the longest. The pause doubles each time that the leadership soon comes back.
 	firstHandoverPause, longestHandoverPause = time.Minute, time.Hour
 )
@@ -109,7 +112,7 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 		if !slices.Contains(voters, m.ID) || !standings.Votes(m.ID) || !standings.CaughtUp(m.ID) || m.Leaving != 0 {
 			return
 		}
-		if f := fitness[m.ID]; f.DeviceFails || f.grade() > fitness[n.cfg.ID].grade() {
+		if f := fitness[m.ID]; f.DeviceFails || f.grade() > fitness[n.cfg.ID].grade() || n.links.impaired(m.ID) {
 			return
 		}
 		c, err := ask[candidacy](ctx, n, n.control, m.ID, methodCandidacy, own)
@@ -136,10 +139,11 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 // probes alone, because a node whose device fails cannot open a connection to ask.
 func (s *handover) relief(own Fitness) (fit []NodeID) {
 	n := s.node
-	if own.Fit() || !n.IsLeader() {
+	if !n.IsLeader() {
 		return nil
 	}
 	reports, voters := n.reports(), n.Voters()
+	own.DeviceFails = own.DeviceFails || n.shutOut(own, reports) // the effect on the others is the same
 	reports[n.cfg.ID] = linkReport{Fitness: own}
 	for _, id := range voters {
 		r, votes := reports[id], 1
@@ -164,7 +168,11 @@ func (s *handover) loop(ctx context.Context) error {
 	for n := s.node; pause(ctx, handoverPeriod); {
 		own := n.Fitness()
 		if fit := s.relief(own); len(fit) > 0 {
-			s.escape(ctx, own, s.lasting(fit, escapeLooks))
+			looks := escapeLooks
+			if own.Fit() {
+				looks = shutOutLooks
+			}
+			s.escape(ctx, own, s.lasting(fit, looks))
 			continue
 		}
 		next := s.lasting(s.better(ctx), handoverLooks)
@@ -189,7 +197,7 @@ func (s *handover) lasting(candidates []NodeID, looks int) []NodeID {
 	return slices.DeleteFunc(candidates, func(id NodeID) bool { return seen[id] < looks })
 }
 
-// escape hands an unfit node's leadership to the first candidate that takes it. Handovers for a slow disk are spaced,
+// escape hands an unfit node's leadership to the first candidate that takes it. Such handovers are spaced,
 // because leading may be what makes a disk slow. A failing device locks other nodes out, and cannot wait.
 func (s *handover) escape(ctx context.Context, own Fitness, candidates []NodeID) {
 	n, spaced := s.node, s.escaped
@@ -198,7 +206,7 @@ func (s *handover) escape(ctx context.Context, own Fitness, candidates []NodeID)
 	}
 	for _, id := range candidates {
 		n.log.Warn("this node is unfit to lead, and hands the leadership over", "to", string(id),
-			"hsm_fails", own.DeviceFails, "fsync", own.DiskLatency)
+			"hsm_fails", own.DeviceFails, "fsync", own.DiskLatency, "faulty_links", own.FaultyLinks)
 		err := n.transferTo(ctx, id)
 		if err == nil || !n.IsLeader() {
 			s.escaped = spaced

@@ -96,7 +96,7 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 		why += "; not in contact with the leader: " + strings.Join(missing, ", ")
 	}
 	if left < len(others) {
-		why += "; the other voters reach each other only through this node"
+		why += "; the other voters reach each other only through this node, if at all"
 	}
 	return why
 }
@@ -107,7 +107,10 @@ func connectedWithout(nodes []*vaultpb.NodeStatus, relay string) (most int) {
 	for _, from := range nodes {
 		reached := 0
 		for _, to := range nodes {
-			if !slices.ContainsFunc(from.GetLinks(), func(l *vaultpb.NodeLink) bool { return l.GetTo() == to.GetId() && l.GetVia() == relay }) {
+			lost := func(l *vaultpb.NodeLink) bool {
+				return l.GetTo() == to.GetId() && (l.GetVia() == relay || l.GetVia() == "" && l.GetSilent())
+			}
+			if !slices.ContainsFunc(from.GetLinks(), lost) {
 				reached++
 			}
 		}

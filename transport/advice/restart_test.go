@@ -208,6 +208,9 @@ func TestCanRestartWeighsFitness(t *testing.T) {
 		"it accepts no connection": {change: func(n nodes) {
 			n[0].Term, n[1].Term, n[2].Role, n[2].Fitness = 7, 7, "unreachable", failing
 		}},
+		"the link between the others is faulty": {refusal: "if at all", change: func(n nodes) {
+			n[0].Links, n[1].Links = []*vaultpb.NodeLink{{To: "1", Silent: true}}, []*vaultpb.NodeLink{{To: "0", Silent: true}}
+		}},
 		"it is sick, but needed to vote": {
 			change: func(n nodes) { n[2].Fitness, n[1].Role = failing, "unreachable" }, refusal: "1 of 3 voters"},
 		"it is sick, but the last to serve": {

@@ -121,7 +121,7 @@ func (n *node) fitnessGauges(p metrics.Scrape) {
 		p.Gauge("conclave_member_fsync_seconds", "Time of an fsync on a member's disk, over the last half minute; 0 if unknown.",
 			f.DiskLatency.Seconds(), "member", string(id))
 		for part, is := range map[string]bool{"disk": f.DiskSlow, "hsm": f.DeviceFails, "link": f.FaultyLinks > 0} {
-			p.Flag("conclave_member_unfit", "1 if a member's disk is slow, its HSM fails, or one of its links is relayed.",
+			p.Flag("conclave_member_unfit", "1 if a member's disk is slow, its HSM fails, or one of its links is faulty.",
 				is, "member", string(id), "part", part)
 		}
 	}

@@ -62,6 +62,17 @@ var sickParts = []sickPart{
 		}()
 		return func() { cured <- struct{}{} }
 	}},
+	{"link that drops large packets", "link-relayed", 0, func(w *world, _ *rand.Rand, id, peer fsm.NodeID) func() {
+		w.net.DropOver(string(id), string(peer), 1400)
+		w.net.DropOver(string(peer), string(id), 1400)
+		return w.heal
+	}},
+	{"port that accepts no connection", "link-impaired", time.Minute, func(w *world, _ *rand.Rand, id, _ fsm.NodeID) func() {
+		for _, from := range w.ids() {
+			w.net.DropDials(string(from), string(id))
+		}
+		return w.heal
+	}},
 }
 
 // TestOneSickPartStopsNoHealthyNode makes each part sick on the leader and on a follower. The seed chooses when, how
