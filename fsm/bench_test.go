@@ -45,6 +45,34 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
+// BenchmarkRehearse measures the leader's preview of a creation, and of a command that scans the catalog.
+func BenchmarkRehearse(b *testing.B) {
+	for _, keys := range []int{5_000, 100_000} {
+		s := cluster(b, true)
+		for _, data := range creates(b, s, keys) {
+			s.index++
+			if r, _, err := s.m.Apply(s.index, data); err != nil || r.Code != fsm.CodeOK {
+				b.Fatal(r, err)
+			}
+		}
+		state := s.m.Publish()
+		for _, c := range []fsm.Command{
+			fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ed25519", Material: material(1)},
+			fsm.StartLockdown{Selector: fsm.Selector{Class: "standard"}, Reason: "a drill"},
+		} {
+			e := fsm.Entry{Command: c, Actor: alice, RequestID: s.requestID(), Time: s.clock}
+			if r, _ := state.Preview(e); r.Code != fsm.CodeOK {
+				b.Fatal(r)
+			}
+			b.Run(fmt.Sprintf("%s/keys=%d", fsm.ActionOf(c), keys), func(b *testing.B) {
+				for b.Loop() {
+					state.Rehearse(e)
+				}
+			})
+		}
+	}
+}
+
 // BenchmarkDigest measures the digest of a catalog of ten thousand keys.
 func BenchmarkDigest(b *testing.B) {
 	s := cluster(b, true)

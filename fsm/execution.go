@@ -31,7 +31,9 @@ type execution struct {
 // run is the life of an entry: is it admissible, is it a repeat? Then comes the command.
 func (x *execution) run() Result {
 	x.result = Result{Index: x.index}
-	x.state.requests.forget(x.state.now.Add(-RequestHorizon))
+	if !x.state.sampled {
+		x.state.requests.forget(x.state.now.Add(-RequestHorizon))
+	}
 	x.state.slide()
 	if _, none := x.entry.Command.(Ignored); none {
 		return x.result

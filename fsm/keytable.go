@@ -33,7 +33,11 @@ func (s *State) scanKeys(visit func(KeyName, *Key) bool) { s.scanKeysFrom("", vi
 func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
 	var room Key
 	defer room.vacate()
-	s.keys.Ascend(first, func(name KeyName, p *storedKey) bool { return visit(name, p.unpack(&room)) })
+	visited := 0
+	s.keys.Ascend(first, func(name KeyName, p *storedKey) bool {
+		visited++
+		return visit(name, p.unpack(&room)) && (!s.sampled || visited < sampledKeys)
+	})
 }
 
 // Algorithms lists the algorithms of the keys that are not destroyed, in order.

@@ -112,6 +112,17 @@ func (s *State) Preview(e Entry) (r Result, logged bool) {
 	return r, len(x.events) > 0
 }
 
+// Rehearse runs a stamped entry on a copy, only so that a panic happens before the entry is in the log. To keep the cost independent of
+// the catalog's size, a scan visits at most sampledKeys keys, and expired requests stay. The result may be wrong, so there is none.
+func (s *State) Rehearse(e Entry) {
+	x := s.scratch(e)
+	x.state.sampled = true
+	x.run()
+}
+
+// sampledKeys takes less time to scan than an entry takes to commit.
+const sampledKeys = 4096
+
 // scratch prepares an entry for a copy of a published state.
 func (s *State) scratch(e Entry) *execution {
 	s.copying.Lock()

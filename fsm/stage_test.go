@@ -86,6 +86,9 @@ func (s *stage) applyBytes(data []byte) (fsm.Result, []fsm.Event) {
 	s.t.Helper()
 	s.index++
 	s.log = append(s.log, data)
+	if e, err := fsm.DecodeEntry(data); err == nil && !testing.Short() {
+		s.m.State().Rehearse(e) // as the leader does: results and digests must equal those of the replicas that do not
+	}
 	r, events, err := s.m.Apply(s.index, data)
 	if err != nil {
 		s.t.Fatalf("index %d: %v", s.index, err)

@@ -91,6 +91,7 @@ type State struct {
 
 	form       canonical // of the last event, kept for its room; only the machine's working copy has one
 	parts      *keyParts // shared with the other states of the machine
+	sampled    bool      // see Rehearse
 	digestOnce sync.Once
 	copying    sync.Mutex // of Preview: copying marks both trees
 	digest     [32]byte
@@ -172,7 +173,7 @@ func (s *State) copy() *State {
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),
 	}
-	c.objects = s.objects.copy()
+	c.objects, c.sampled = s.objects.copy(), s.sampled
 	for _, k := range kinds {
 		k.copy(s, c)
 	}

@@ -152,6 +152,10 @@ func (sc *scheduler) execute(ctx context.Context, s *fsm.State, d fsm.Due) error
 		return nil
 	}
 	r, err := sc.plane.Propose(ctx, c)
+	if errors.Is(err, control.ErrBug) { // the other dates must not wait for this one
+		sc.putOff(ctx, d, err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,7 @@ var sentinels = []struct {
 	{control.ErrUnavailable, kind.Unavailable},
 	{control.ErrNotMember, kind.Unavailable},
 	{control.ErrClock, kind.Unavailable}, // another node may lead by then
+	{control.ErrBug, kind.Internal},
 	{control.ErrNotLeader, kind.Unavailable},
 	{control.ErrOutcomeUnknown, kind.Unavailable},
 	{hsm.ErrHandle, kind.Unavailable}, // the device keeps dropping keys; another node's may not

@@ -73,7 +73,7 @@ func (r *Room) admit(e fsm.Entry) error {
 	}
 	err := r.Left()
 	if err != nil {
-		if first, _ := s.Preview(e.Stamped(fsm.TimeOf(r.plane.Now()))); first.Repeat {
+		if first, _, bug := r.plane.preview(s, e.Stamped(fsm.TimeOf(r.plane.Now()))); bug == nil && first.Repeat {
 			return nil
 		}
 	}

@@ -41,6 +41,8 @@ var (
 	ErrNotEnrolled = errors.New("the node that was called may not act for clients")
 	// ErrNotMember: another node says that this one is no member. It comes with ErrUnavailable.
 	ErrNotMember = errors.New("this node is not a member there")
+	// ErrBug: a command panicked in its preview, and was not proposed.
+	ErrBug = errors.New("this build of Conclave has a bug")
 	// ErrToken: a join token is not accepted.
 	ErrToken = errors.New("the join token is not accepted")
 )
@@ -85,7 +87,7 @@ var named = []struct {
 	{"token", ErrToken}, {"clock", ErrClock}, {"deadline", context.DeadlineExceeded}, {"canceled", context.Canceled},
 	{"input", hsm.ErrInput}, {"unsupported", hsm.ErrUnsupported},
 	{"key-state", guard.ErrKeyState}, {"needs-approval", guard.ErrNeedsApproval}, {"no-lease", guard.ErrNoLease}, {"fenced", guard.ErrFenced},
-	{"disk", ErrDisk},
+	{"disk", ErrDisk}, {"bug", ErrBug},
 	{"cannot-ask", guard.ErrUnavailable}, {"import-keys", ErrImportKeys}, {"not-enrolled", ErrNotEnrolled},
 	{"wrong-key", guard.ErrWrongKey}, {"device", hsm.ErrDevice}, {"device-closed", hsm.ErrClosed}, {"dropped", hsm.ErrHandle}, {"usage-full", usage.ErrFull}, {"not-forwarded", guard.ErrNotForwarded},
 }

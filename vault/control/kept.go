@@ -105,7 +105,7 @@ func (t *Clock) tellLog(ctx context.Context) {
 }
 
 // confirmClock is the leader's part of an administrator's word that the nodes' clocks are right. His own clock must say the same: it is the one witness from outside.
-func (t *Clock) confirmClock(ctx context.Context, said fsm.ConfirmClock, entry []byte) (fsm.Result, error) {
+func (t *Clock) confirmClock(ctx context.Context, said fsm.ConfirmClock, e fsm.Entry, entry []byte) (fsm.Result, error) {
 	c := t.compareClock(ctx, always)
 	now := t.plane.Now().Add(c.off)
 	switch off := said.Time.Time().Sub(now); {
@@ -114,7 +114,7 @@ func (t *Clock) confirmClock(ctx context.Context, said fsm.ConfirmClock, entry [
 	case off.Abs() > maxLeap:
 		return fsm.Result{}, fmt.Errorf("%w: the nodes' clocks say %s, and that of the administrator's machine %s; set those that are wrong", ErrClock, fsm.TimeOf(now), said.Time)
 	}
-	r, err := t.plane.proposeEncoded(ctx, said, entry, fsm.TimeOf(now))
+	r, err := t.plane.proposeEncoded(ctx, e, entry, fsm.TimeOf(now))
 	if err == nil {
 		t.compareClock(ctx, always) // with the time that is kept now
 	}

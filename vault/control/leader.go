@@ -50,9 +50,9 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 		return p.inForce(ctx, r, err)
 	}
 	if said, ok := e.Command.(fsm.ConfirmClock); ok {
-		return p.Clock.confirmClock(ctx, said, asked.Entry)
+		return p.Clock.confirmClock(ctx, said, e, asked.Entry)
 	}
-	r, err := p.proposeEncoded(ctx, e.Command, asked.Entry, p.Clock.Stamp(ctx))
+	r, err := p.proposeEncoded(ctx, e, asked.Entry, p.Clock.Stamp(ctx))
 	return p.inForce(ctx, r, err)
 }
 
@@ -75,18 +75,18 @@ func (p *Plane) foresee(ctx context.Context, e fsm.Entry) (r fsm.Result, decided
 	case !deed.Has(fsm.Foreseen):
 		return r, false, nil
 	case deed.Has(fsm.Reported):
-		r, _ = s.Preview(e.Stamped(p.Clock.Stamp(ctx)))
-		return r, r.Code != fsm.CodeOK, nil
+		r, _, err = p.preview(s, e.Stamped(p.Clock.Stamp(ctx)))
+		return r, r.Code != fsm.CodeOK, err
 	}
-	if _, logged := s.Preview(e.Stamped(p.Clock.Stamp(ctx))); logged { // the commit proves that this node leads
-		return r, false, nil
+	if _, logged, err := p.preview(s, e.Stamped(p.Clock.Stamp(ctx))); logged || err != nil { // the commit proves that this node leads
+		return r, false, err
 	}
 	if s, err = p.Current(ctx); err != nil { // another leader may have changed what this one finds unchanged
 		return r, false, err
 	}
-	r, logged := s.Preview(e.Stamped(p.Clock.Stamp(ctx)))
+	r, logged, err := p.preview(s, e.Stamped(p.Clock.Stamp(ctx)))
 	r.Index = min(r.Index, s.Applied())
-	return r, !logged, nil
+	return r, !logged, err
 }
 
 // ReadyToLead makes sure, once a term, that this leader has applied all that earlier leaders committed: it must not authorise
@@ -125,18 +125,22 @@ func (p *Plane) inForce(ctx context.Context, result fsm.Result, err error) (fsm.
 
 // Propose is Commit without waiting until a restriction is in force.
 func (p *Plane) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
-	data, err := fsm.EncodeEntry(fsm.Entry{Command: c, Actor: p.actor()})
+	e := fsm.Entry{Command: c, Actor: p.actor()}
+	data, err := fsm.EncodeEntry(e)
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	return p.proposeEncoded(ctx, c, data, p.Clock.Stamp(ctx))
+	return p.proposeEncoded(ctx, e, data, p.Clock.Stamp(ctx))
 }
 
 // proposeEncoded stamps an entry and returns what the state machine made of it. Every entry reaches the log through it, so this is
-// where a command above the cluster's feature level is kept out: it would stop the nodes of an older release.
-func (p *Plane) proposeEncoded(ctx context.Context, c fsm.Command, entry []byte, at fsm.Time) (fsm.Result, error) {
-	if r := p.State().Admits(c); r.Code != fsm.CodeOK {
+// where a command above the cluster's feature level is kept out: it would stop the nodes of an older release. So is one that panics.
+func (p *Plane) proposeEncoded(ctx context.Context, e fsm.Entry, entry []byte, at fsm.Time) (fsm.Result, error) {
+	if r := p.State().Admits(e.Command); r.Code != fsm.CodeOK {
 		return r, nil
+	}
+	if err := p.rehearse(e.Stamped(at)); err != nil {
+		return fsm.Result{}, err
 	}
 	fsm.Stamp(entry, at)
 	response, err := p.Proposer.Propose(ctx, entry)

@@ -71,12 +71,13 @@ func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
 	log := newLog(t)
 	p, ctx, later := New(Config{Node: "n1", Replica: log.replica, Proposer: log}), t.Context(), laterCommand{New: true}
 
+	e := fsm.Entry{Command: later}
 	err := p.Tell(ctx, later) // the log has no Forward, so forwarding would panic
 	r, refused := errors.AsType[*Refused](err)
 	if !refused || r.Code != fsm.CodeUnsupported || !strings.Contains(r.Message, "conclave level raise 2") {
 		t.Errorf("at the node that was called: %v", err)
 	}
-	if r, err := p.proposeEncoded(ctx, later, make([]byte, 8), 1); err != nil || r.Code != fsm.CodeUnsupported || log.proposed != 0 {
+	if r, err := p.proposeEncoded(ctx, e, make([]byte, 8), 1); err != nil || r.Code != fsm.CodeUnsupported || log.proposed != 0 {
 		t.Errorf("at the leader: %+v, %v, %d entries proposed", r, err, log.proposed)
 	}
 
@@ -85,7 +86,7 @@ func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
 	if err := p.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Admits(later) }); err != nil {
 		t.Errorf("at a node that had not applied the raise yet: %v", err)
 	}
-	if r, err := p.proposeEncoded(ctx, later, make([]byte, 8), 1); err != nil || r.Code != fsm.CodeOK || log.proposed != 1 {
+	if r, err := p.proposeEncoded(ctx, e, make([]byte, 8), 1); err != nil || r.Code != fsm.CodeOK || log.proposed != 1 {
 		t.Errorf("at the leader, after the raise: %+v, %v, %d entries proposed", r, err, log.proposed)
 	}
 }
