@@ -10,11 +10,11 @@ import (
 )
 
 // Raft's followers take any entries from whoever leads in a later term, and give up their own for them. That is right as long as a leader has what was committed, and raft elects no
-// other. But a stolen machine of the roster can write into its files that it alone votes, and lead with a log from before a revocation; and so can too many nodes that were started on old
-// copies of their disks. So a node keeps what it knows to be committed, and follows nobody who wants it replaced.
+// other. But a stolen machine of the roster can write into its files that it alone votes, and lead with a log from before a revocation; and one reverted disk
+// can give a lagging node its majority. So a node keeps what it knows to be committed, and follows nobody who wants it replaced.
 
 // ErrUndoes: somebody who leads wants to undo what was committed.
-var ErrUndoes = errors.New("cluster: it would undo what was committed")
+var ErrUndoes = errors.New("cluster: committed history differs")
 
 // undoes says why a request must not be done; the machine that sent it leads this process no more.
 func (ms *membership) undoes(command any) error {
@@ -37,10 +37,9 @@ func (ms *membership) undoes(command any) error {
 	}
 	header := command.(raft.WithRPCHeader).GetRPCHeader()
 	by := raft.ServerID(header.ID) // it is who it says: see raftConn
-	err := fmt.Errorf("%w: node %s leads, and lacks entry %d and later ones, up to %d. If its machine was stolen, cut it off from the network and remove it (conclave node remove %[2]s --stolen). "+
-		"If another stolen machine led before, this node may have those entries from it alone: cut that one off, and start this node again. "+
-		"If nodes were started on old copies of their disks, stop those, and on each of them %[5]s",
-		ErrUndoes, nodeOf(by), lost, ms.committed(), rejoin.Advice)
+	err := fmt.Errorf("%w: node %s was elected without entries %d to %d, which node %s knows to be committed. Either the cluster was "+
+		"rolled back, because some node started from an old copy of its disk, or somebody changed a node's files. Revoked keys may work "+
+		"again: %s", ErrUndoes, nodeOf(by), lost, ms.committed(), n.cfg.ID, rejoin.HistoryDiffers)
 	if _, known := ms.usurpers.LoadOrStore(machineIn(by), err); !known {
 		n.log.Error("a leader is not followed any more", "peer", string(nodeOf(by)), "err", err)
 		n.port.expel(map[machine]bool{machineIn(by): true})
@@ -84,11 +83,12 @@ func (ms *membership) replaces(entries []*raft.Log) uint64 {
 	return 0
 }
 
-// usurped is why the last such machine is not followed; nil: there is none.
-func (ms *membership) usurped() (err error) {
-	ms.usurpers.Range(func(_, why any) bool {
-		err = why.(error)
-		return true
-	})
-	return err
+// Usurped returns an ErrUndoes while a member remains whose leadership this process has refused; otherwise nil.
+func (n *Node) Usurped() error {
+	for _, s := range n.members.known() {
+		if why, refused := n.members.usurpers.Load(machineIn(s.ID)); refused {
+			return why.(error)
+		}
+	}
+	return nil
 }

@@ -204,7 +204,7 @@ func (n *Node) Trouble() error {
 	if err := n.Behind(); err != nil {
 		return err
 	}
-	if err := n.members.usurped(); err != nil && !n.Leases.Current().Valid() {
+	if err := n.Usurped(); err != nil && !n.Leases.Current().Valid() {
 		return err
 	}
 	if n.Leases.Current().Valid() {

@@ -7,3 +7,6 @@ const Advice = "keep the node's data directory, which may hold the only copy of 
 	"If conclave status on another node shows that the cluster serves without this one, " +
 	"move the directory aside and let the node join again (conclave help machine-replaced). " +
 	"Otherwise recover or restore the cluster (conclave help quorum-lost)"
+
+// HistoryDiffers replaces Advice when nodes disagree about what was committed. The node that is left out may be the one that is right.
+const HistoryDiffers = "keep every node's data directory, and follow: conclave help history-differs"

@@ -204,6 +204,9 @@ part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes"
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" package=cmd/e2e \
   covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
   pages='ceremonies unseal first-cluster new-custodian repair upgrade'
+part e2e-history "real clusters: the runbooks for an entry that panics and for a rollback" package=cmd/e2e pages=recovery \
+  covers='cmd/internal/recovery/ vault/replica/ vault/control/preview cluster/usurper' \
+  tests='TestACommandThatPanics TestARollbackIsRepairedInPlace TestARollbackIsUndoneByARecovery'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" \
   package=cmd/e2e covers='cmd/internal/commands/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \

@@ -52,8 +52,8 @@ func (t *trees) judge(other treeAt) (agrees, known bool) {
 
 // ErrOutvoted: the lifecycle log of this node, in its state and on its disk, is not the one that the others have.
 var ErrOutvoted = errors.New("a majority of the nodes has a different history of events than this node: somebody changed its " +
-	"disk, or theirs. " +
-	otherBuild + "Otherwise see what conclave log verify says, and on each node that is wrong, " + rejoin.Advice)
+	"disk or theirs, or the cluster was rolled back. " +
+	otherBuild + "Otherwise " + rejoin.HistoryDiffers)
 
 // History is the index of the state, and the size and root of its tree.
 func (r *Replica) History() (index, size uint64, root [32]byte) {

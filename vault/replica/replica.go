@@ -72,7 +72,7 @@ var ErrPoorer = errors.New("the lifecycle log on this node's disk has events tha
 func (r *Replica) Differ(why error) {
 	r.alarm(fmt.Errorf("%w: %w. Either this disk was changed, or the cluster continues from an older state, and what was revoked since is "+
 		"valid there again. "+otherBuild+
-		"Otherwise ask who has revoked something lately, and have it revoked again. Then "+rejoin.Advice, ErrPoorer, why))
+		"Otherwise "+rejoin.HistoryDiffers, ErrPoorer, why))
 }
 
 // otherBuild is the innocent cause of a differing history. Replay is frozen only between releases, and nothing in the data says which
@@ -191,7 +191,10 @@ func (r *Replica) apply(l *raft.Log, events *[]fsm.Event) any {
 	if r.failed != nil {
 		return r.failed
 	}
-	result, caused, err := r.machine.Apply(l.Index, l.Data)
+	result, caused, err := ApplyTo(r.machine, l.Index, l.Data)
+	if bug, panicked := errors.AsType[*PanicError](err); panicked {
+		r.cfg.Logger.Error("a committed entry panicked", "index", l.Index, "panic", bug.Value, "stack", bug.Stack)
+	}
 	if err != nil {
 		return r.fail(fmt.Errorf("applying entry %d: %w", l.Index, err))
 	}

@@ -103,6 +103,19 @@ func (s *station) apply(data []byte) {
 	}
 }
 
+// TestAPanicStopsTheNodeAndNamesTheEntry provokes the panic with an index that does not rise.
+func TestAPanicStopsTheNodeAndNamesTheEntry(t *testing.T) {
+	s := newStation(t, t.TempDir())
+	s.apply(founding(t))
+	s.index--
+	err, _ := s.replica.Apply(s.entry(move(t, "n1:3"))).(error)
+	bug, panicked := errors.AsType[*replica.PanicError](err)
+	if !panicked || bug.Index != s.index {
+		t.Fatalf("the response is %v", err)
+	}
+	s.stopped(bug)
+}
+
 // stopped expects that the node was told to stop once, for a reason, and that nothing moves any more.
 func (s *station) stopped(reason error) {
 	s.t.Helper()
@@ -279,7 +292,7 @@ func TestAJournalThatKnowsMoreIsAnAlarm(t *testing.T) {
 				t.Errorf("afterwards: %v, %v", err, second.replica.Differs())
 			}
 			// A build that replays an entry into another event looks exactly like this.
-			for _, want := range []string{"an unreleased build", rejoin.Advice} {
+			for _, want := range []string{"an unreleased build", rejoin.HistoryDiffers} {
 				if err := second.replica.Differs(); err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("the alarm does not say %q: %v", want, err)
 				}

@@ -46,6 +46,8 @@ type PendingEvents struct {
 	Index  uint64 // at which the epoch begins
 	First  uint64 // leaf
 	Events [][]byte
+	// Cut reports that the recovery dropped entries, whose events the lifecycle log may have from First on.
+	Cut bool `cbor:",omitempty"`
 }
 
 // PendingOf collects the last events of a state, which the lifecycle log lacks.
@@ -88,6 +90,11 @@ func SettleEvents(dir string, storage cluster.Config, rest Keys) error {
 	j, err := OpenLog(dir, rest.Logs)
 	if err != nil {
 		return err
+	}
+	if p.Cut {
+		if err := j.Cut(p.First); err != nil {
+			return errors.Join(fmt.Errorf("removing the events of dropped entries: %w", err), j.Close())
+		}
 	}
 	if err := errors.Join(j.Fill(p.First, p.Events), j.Close()); err != nil {
 		return fmt.Errorf("recording the new epoch: %w", err)

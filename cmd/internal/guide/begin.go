@@ -22,9 +22,9 @@ import (
 
 // Recover guides a recovery from the disk of a surviving node. The node stays locked while the custodians answer, so that its server
 // cannot change the state that they sign for.
-func (g *Guide) Recover(ctx context.Context, cfg config.Config) error {
+func (g *Guide) Recover(ctx context.Context, cfg config.Config, stopBefore uint64) error {
 	return g.run(ctx, cfg, func(log io.Writer) error {
-		return recovery.WithSurvivor(cfg, func(s *recovery.Survivor) error {
+		return recovery.WithSurvivor(cfg, stopBefore, func(s *recovery.Survivor) error {
 			begun := s.State().Cluster().Begun
 			done := g.request != nil && begun != nil && g.asked(fsm.EpochMessage(*begun))
 			if done && g.request.Timely(time.Now()) == nil { // the last run was killed before it had tidied up

@@ -357,3 +357,57 @@ func custodianKey(t testing.TB, who interface{ Public() fsm.Custodian }) fsm.Fin
 	t.Helper()
 	return sha256.Sum256(append([]byte{0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00}, who.Public().SigningKey...))
 }
+
+// TestARecoveryStopsBeforeAnEntry drops entries that the only node had applied, as after an upgrade to a build that cannot replay them.
+func TestARecoveryStopsBeforeAnEntry(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		first := w.unsealed(1)
+		w.create(first, "pay", hsm.Ed25519)
+		w.create(first, "dropped", hsm.Ed25519)
+		index := mustKey(first, "dropped").Revision
+		_, err := w.insist(first, "pay", fsm.ActionSuspend)
+		w.must(err)
+		w.kill("n1")
+		s := w.survivor("n1")
+		var listed recovery.Dropped
+		propose := func(stopBefore uint64, complete bool) (epoch.Request, error) {
+			w.must(s.Close())
+			s = &recovery.Survivor{Dir: s.Dir, Self: s.Self, Token: s.Token, Storage: s.Storage, StopBefore: stopBefore}
+			w.must(s.Open())
+			return s.Propose(w.ctx(), "a bug", complete, func(e recovery.Event) { listed, _ = e.(recovery.Dropped) })
+		}
+		if _, err := propose(index+1000, false); err == nil || !strings.Contains(err.Error(), "no command with that index") {
+			t.Errorf("an index beyond the log: %v", err)
+		}
+		if _, err := propose(index, true); err == nil || !strings.Contains(err.Error(), "must be held") {
+			t.Errorf("a complete recovery: %v", err)
+		}
+		r, err := propose(index, false)
+		w.must(err)
+		suspends := func(e recovery.DroppedEntry) bool { return e.Action == fsm.ActionSuspend && e.Key == "pay" }
+		if !slices.ContainsFunc(listed, suspends) || listed[0].Index != index || listed[0].Fields != nil {
+			t.Errorf("the dropped entries: %+v", listed)
+		}
+		signed, err := r.Signed(w.answers(r))
+		w.must(err)
+		w.must(s.Begin(signed))
+		w.leaves(s)
+
+		n1 := w.restart("n1")
+		w.leader()
+		w.elect(n1, "dora")
+		w.unseal("n1")
+		if _, there := n1.replica.State().Key("dropped"); there || w.signs(n1, "pay") {
+			t.Error("a dropped entry was applied, or the key is not held")
+		}
+		_, err = n1.vault.Control.Order(w.ctx(), w.admin, request(), fsm.ReleaseKeys{All: true})
+		w.must(err)
+		if !w.signs(n1, "pay") {
+			t.Error("the released key does not sign")
+		}
+	})
+}

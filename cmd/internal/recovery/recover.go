@@ -16,8 +16,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
-// WithSurvivor opens what a stopped node has.
-func WithSurvivor(cfg config.Config, do func(*Survivor) error) (err error) {
+// WithSurvivor opens what a stopped node has. See Survivor.StopBefore.
+func WithSurvivor(cfg config.Config, stopBefore uint64, do func(*Survivor) error) (err error) {
 	m, err := datadir.LoadMembership(cfg.DataDir)
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func WithSurvivor(cfg config.Config, do func(*Survivor) error) (err error) {
 	if err := datadir.OwnToken(t, m); err != nil {
 		return err
 	}
-	s.Token = t
+	s.Token, s.StopBefore = t, stopBefore
 	if err := s.Open(); err != nil {
 		return err
 	}
@@ -68,6 +68,9 @@ func (s *Survivor) Propose(ctx context.Context, reason string, complete bool, te
 	if err := s.Judge(replies); err != nil {
 		return epoch.Request{}, err
 	}
+	if len(s.dropped) > 0 {
+		tell.of(s.dropped)
+	}
 	return s.Request(reason, complete)
 }
 
@@ -93,6 +96,13 @@ func (s *Survivor) Recover(ctx context.Context, files []string, tell Progress) (
 	r, err := waitingRequest(s.Dir)
 	if err != nil {
 		return nil, err
+	}
+	if err := s.checkStop(r.Begin.Complete); err != nil {
+		return nil, err
+	}
+	if r.Begin.Root != s.State().Tree().Root {
+		return nil, errors.New("the custodians signed for a different state: give the same --stop-before as for the request, " +
+			"if any, or create the request again")
 	}
 	answers, err := readAnswers(files)
 	if err != nil {

@@ -35,6 +35,8 @@ type Survivor struct {
 	Storage cluster.Config            // raft's
 	Network cluster.Network           // nil: TCP
 	Moved   map[cluster.NodeID]string // where members are found that have moved
+	// StopBefore is the index of the first log entry to drop, with all later ones; 0: none is dropped.
+	StopBefore uint64
 
 	rest    datadir.Keys // set by Open and begun
 	seed    members.Seed // the same
@@ -42,6 +44,7 @@ type Survivor struct {
 	remains *cluster.Remains
 	machine *fsm.Machine
 	late    []fsm.Event // that the journal does not have yet
+	dropped Dropped
 
 	membership members.Membership // of a node that is restored, and becomes a member with the new epoch
 }
@@ -70,11 +73,7 @@ func (s *Survivor) Open() (err error) {
 		return err
 	}
 	s.machine = fsm.New()
-	return s.remains.Replay(s.machine.Restore, func(index uint64, command []byte) error {
-		_, events, err := s.machine.Apply(index, command)
-		s.keep(events)
-		return err
-	})
+	return s.remains.Replay(s.machine.Restore, s.replay)
 }
 
 // unlock asks the token for the keys of the data directory.
@@ -105,6 +104,9 @@ func (s *Survivor) begun(state *fsm.State) (err error) {
 // keep remembers events that the journal lacks.
 func (s *Survivor) keep(events []fsm.Event) {
 	next := s.journal.Next()
+	if len(s.dropped) > 0 { // these events replace any that the dropped entries caused
+		next = 0
+	}
 	s.late = append(s.late, slices.DeleteFunc(events, func(e fsm.Event) bool { return e.Leaf < next })...)
 }
 
@@ -176,6 +178,10 @@ func (s *Survivor) nobodyAnswers(ctx context.Context) error {
 	return nil
 }
 
+// startOrAbandon ends a refusal to recover while other nodes run.
+const startOrAbandon = "start this node as usual (conclave server). Only if conclave help history-differs or entry-panics " +
+	"led you here, stop all other servers and try again"
+
 // Judge refuses to go on alone where others could go on too, or have more. Both halves would sign with the same keys.
 func (s *Survivor) Judge(words []Reply) error {
 	newest := Reply{Node: s.Self, Standing: cluster.Standing{Last: s.remains.Last()}}
@@ -194,7 +200,7 @@ func (s *Survivor) Judge(words []Reply) error {
 			return fmt.Errorf("%w: node %s is running but does not say whether it follows a leader (%w): repair it, or stop its server to "+
 				"abandon it, and try again", ErrLives, w.Node, w.Err)
 		case w.Leader != "" && fsm.NodeID(w.Leader) != s.Self:
-			return fmt.Errorf("%w: node %s follows node %s: start this node as usual (conclave server)", ErrLives, w.Node, w.Leader)
+			return fmt.Errorf("%w: node %s follows node %s: %s", ErrLives, w.Node, w.Leader, startOrAbandon)
 		case w.Votes:
 			voters = append(voters, string(w.Node))
 		}
@@ -202,8 +208,9 @@ func (s *Survivor) Judge(words []Reply) error {
 			newest = w
 		}
 	}
-	if len(voters) > len(all)/2 {
-		return fmt.Errorf("%w: %s can elect a leader: start this node as usual (conclave server)", ErrLives, strings.Join(voters, " and "))
+	stuckAlone := s.StopBefore != 0 && slices.Equal(all, []cluster.NodeID{cluster.NodeID(s.Self)})
+	if len(voters) > len(all)/2 && !stuckAlone {
+		return fmt.Errorf("%w: %s can elect a leader: %s", ErrLives, strings.Join(voters, " and "), startOrAbandon)
 	}
 	if newest.Node != s.Self {
 		return fmt.Errorf("node %s has entries that this node lacks (up to %d, and here %d): recover on that machine", newest.Node, newest.Last.Index, s.remains.Last().Index)
@@ -223,6 +230,9 @@ func (s *Survivor) longest() time.Duration {
 
 // Request is what custodians sign. It is kept, so that their answers are for the same.
 func (s *Survivor) Request(reason string, complete bool) (epoch.Request, error) {
+	if err := s.checkStop(complete); err != nil {
+		return epoch.Request{}, err
+	}
 	state := s.State()
 	self, member := state.Node(s.Self)
 	chain := state.Rosters()
@@ -281,7 +291,9 @@ func (s *Survivor) apply(index uint64, c fsm.Command, who fsm.Actor) error {
 func (s *Survivor) install() error {
 	state := s.State()
 	self, _ := state.Node(s.Self)
-	if err := datadir.PendingOf(state, s.late).Save(s.Dir, s.rest.Logs); err != nil {
+	pending := datadir.PendingOf(state, s.late)
+	pending.Cut = len(s.dropped) > 0
+	if err := pending.Save(s.Dir, s.rest.Logs); err != nil {
 		return err
 	}
 	only := cluster.Member{ID: cluster.NodeID(self.ID), Addr: self.ClusterAddr, Key: self.IdentityKey}

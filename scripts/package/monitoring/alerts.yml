@@ -277,7 +277,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The lifecycle log of {{ $labels.instance }} differs from that of the other nodes."
-          description: "Run conclave log verify."
+          description: "Revocations may have been undone. See conclave help history-differs."
 
       - alert: ConclaveUsageLogCut
         expr: conclave_alert{name="usage-log-cut"} == 1

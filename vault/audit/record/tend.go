@@ -89,11 +89,18 @@ type scan struct {
 
 func (s *scan) restart(after time.Time) { s.next, s.after = 0, after }
 
-// lookThrough checks the next records against the hashes beside them and against the tree, and at the end the tree against the
-// state.
+// lookThrough checks the next records against the hashes beside them and against the tree. It checks the tree against the state
+// at every look, because an installed snapshot can bring another history at any time.
 func (k *Keeper) lookThrough(ctx context.Context, at *scan) error {
 	s := k.plane.State()
-	if k.plane.Now().Before(at.after) || s.Tree().Size <= k.cfg.Journal.Floor().Leaf { // a node that starts applies its log from below the floor
+	if s.Tree().Size <= k.cfg.Journal.Floor().Leaf { // a node that starts applies its log from below the floor
+		return nil
+	}
+	return errors.Join(k.checkRecords(ctx, at, s), k.compareRoots(s))
+}
+
+func (k *Keeper) checkRecords(ctx context.Context, at *scan, s *fsm.State) error {
+	if k.plane.Now().Before(at.after) {
 		return nil
 	}
 	next, err := k.cfg.Journal.Check(at.next, scanRecords)
@@ -112,7 +119,7 @@ func (k *Keeper) lookThrough(ctx context.Context, at *scan) error {
 		return nil
 	}
 	at.restart(k.plane.Now().Add(scanRest))
-	return k.compareRoots(s)
+	return nil
 }
 
 // healScanned heals the leaf that the scan has come to. One that cannot be healed does not stop the scan from finding others
@@ -126,10 +133,12 @@ func (k *Keeper) healScanned(ctx context.Context, at *scan) error {
 	return nil
 }
 
-// compareRoots: the records, their hashes and the stored tree agree. If the state has another root even when the tree is made anew, they
-// are another history.
+// compareRoots reports another history if the state has another root, even after the tree was rebuilt from intact records.
 func (k *Keeper) compareRoots(s *fsm.State) error {
 	for anew := range 2 {
+		if k.cfg.Journal.TreeSize() < s.Tree().Size { // a record is missing or damaged, and must be healed first
+			return nil
+		}
 		root, err := tlog.TreeHash(int64(s.Tree().Size), k.cfg.Journal.Hashes())
 		if err != nil || root == s.Tree().Root {
 			return err

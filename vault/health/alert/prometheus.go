@@ -170,7 +170,7 @@ var promRules = []promRule{
 		description: `Run conclave status; it says who is missing.`},
 	{name: "ConclaveTreeDiffers", of: []string{"tree-differs"},
 		summary:     "The lifecycle log of {{ $labels.instance }} differs from that of the other nodes.",
-		description: `Run conclave log verify.`},
+		description: `Revocations may have been undone. See conclave help history-differs.`},
 	{name: "ConclaveUsageLogCut", of: []string{"usage-log-cut"},
 		summary:     `The usage log of {{ $labels.instance }} lacks records that were anchored.`,
 		description: `Keep a copy of its files, and run conclave usage verify --node.`},

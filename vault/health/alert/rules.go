@@ -35,6 +35,8 @@ type Facts struct {
 	Summarised                    string   // whose uses the usage log has only summaries of
 	Clock                         string   // and of its clock; the leader, of all clocks
 	Receivers                     int      // that are behind
+	// RefusedLeader reports that a member was elected without entries that this node knows to be committed.
+	RefusedLeader bool
 	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
 	Hung string
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
@@ -137,6 +139,9 @@ const NodeGone = "node-gone"
 // NoNodeServes is also raised by the node that gathers a status, and by a client that gets no status. See WithOutage.
 const NoNodeServes = "no-node-serves"
 
+// TreeDiffers also explains in a status why a node has no leader.
+const TreeDiffers = "tree-differs"
+
 // ModuleHung is also shown as the node's error in a status.
 const ModuleHung = "module-hung"
 
@@ -164,9 +169,11 @@ var Rules = []Rule{
 		Why: "that node cannot reliably use keys or accept connections", Next: "conclave help monitoring", what: failingHSMs},
 	{Name: DiskSlow, Severity: Warning, Cluster: true,
 		Why: "revocations and elections may have to wait for that disk", Next: "conclave help monitoring", what: slowDisks},
-	{Name: "tree-differs", Severity: Critical, Why: "a disk is damaged, or somebody has changed a log", Next: "conclave log verify",
+	{Name: TreeDiffers, Severity: Critical, Next: "conclave help history-differs",
+		Why: "either an old copy of some node's disk has rolled the cluster back and undone revocations, or somebody changed a node's files",
 		what: func(f Facts) string {
-			return when(f.OtherTree, "the node's lifecycle log differs from that of the other nodes")
+			return cmp.Or(when(f.RefusedLeader, "committed history differs: the node has entries that an elected leader lacks"),
+				when(f.OtherTree, "committed history differs: the node's lifecycle log differs from that of the other nodes"))
 		}},
 	{Name: "disk-full", Severity: Critical, calm: 5 * time.Minute, Why: "on a full disk new keys are refused, and uses are not recorded", Next: "conclave help disk-full",
 		what: func(f Facts) string { return f.Disk }},

@@ -223,7 +223,7 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		return Status{}, err
 	}
 	if leader == "" {
-		st.Leader, st.Leaderless = leaderOf(st.Nodes), leaderless(k.plane.Proposer.Voters(), st.Nodes)
+		st.Leader, st.Leaderless = leaderOf(st.Nodes), k.whyLeaderless(st.Nodes)
 	} else {
 		st.NeededDatacenters, st.UnsealedDatacenter = dependence(st.Nodes)
 		st.Alerts = append(st.Alerts, datacenterNotice(st)...) // notices come last
@@ -283,6 +283,14 @@ func (k *Keeper) Leaderless(ctx context.Context) string {
 	nodes, disowned := k.ask(ctx, s)
 	if err := k.removed(s, disowned); err != nil {
 		return err.Error()
+	}
+	return k.whyLeaderless(nodes)
+}
+
+// whyLeaderless does not blame the network if this node has a reason to refuse the leader.
+func (k *Keeper) whyLeaderless(nodes []NodeStatus) string {
+	if k.cfg.Alerts != nil && slices.ContainsFunc(k.cfg.Alerts(), func(a alert.Alert) bool { return a.Name == alert.TreeDiffers }) {
+		return "this node follows no leader, and its committed history differs from that of other nodes: conclave help history-differs"
 	}
 	return leaderless(k.plane.Proposer.Voters(), nodes)
 }

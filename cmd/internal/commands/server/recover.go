@@ -14,6 +14,7 @@ import (
 func RecoverCommand() *cobra.Command {
 	var file, reason, out string
 	var complete bool
+	var stopBefore uint64
 	var answers []string
 	var guided guideFlags
 	cmd := &cobra.Command{
@@ -39,9 +40,15 @@ The command first contacts the other nodes. It refuses if they are running, coul
 
 Changes that never reached this node are lost, and may include revocations. Keys are therefore held until an administrator releases
 them (conclave key release), and the custodians must appoint that administrator (conclave ceremony appoint). Use --complete only if
-you know that no revocation was lost.`,
+you know that no revocation was lost.
+
+If every node fails on the same log entry, --stop-before drops that entry and all later ones, and lists them. Give it at each step.
+See conclave help entry-panics.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("stop-before") && stopBefore == 0 {
+				return kind.New(kind.InvalidArgument, "--stop-before needs the index of a log entry, which is at least 1", nil)
+			}
 			g, err := guided.guide(cmd, &draftFlags{file: file}, reason, complete)
 			if err != nil {
 				return err
@@ -51,13 +58,13 @@ you know that no revocation was lost.`,
 				return err
 			}
 			if g != nil {
-				return g.Recover(cmd.Context(), cfg)
+				return g.Recover(cmd.Context(), cfg, stopBefore)
 			}
 			if len(answers) == 0 && (reason == "" || out == "") {
 				return errNothingToDo
 			}
 			stderr := cmd.ErrOrStderr()
-			return recovery.WithSurvivor(cfg, func(s *recovery.Survivor) error {
+			return recovery.WithSurvivor(cfg, stopBefore, func(s *recovery.Survivor) error {
 				if len(answers) > 0 {
 					begun, err := s.Recover(cmd.Context(), answers, narrate.To(stderr))
 					if err == nil {
@@ -78,6 +85,8 @@ you know that no revocation was lost.`,
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the request to the custodians")
 	cmd.Flags().BoolVar(&complete, "complete", false, "declare that this node has missed no revocation, so that no keys are held")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
+	cmd.Flags().Uint64Var(&stopBefore, "stop-before", 0, "drop the log entry with this `index` and all later ones, and hold the keys")
+	cmd.MarkFlagsMutuallyExclusive("stop-before", "complete")
 	guided.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd

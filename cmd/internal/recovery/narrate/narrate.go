@@ -2,6 +2,7 @@
 package narrate
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
+	"github.com/conclave-vault/conclave/vault/quote"
 	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
@@ -51,6 +53,8 @@ func To(w io.Writer) recovery.Progress {
 			say(w, "warning: %s belongs to an earlier backup, and has no revocation that was made after this one", e.Path)
 		case recovery.SetAside:
 			say(w, "%s was an earlier request, and is now %s", e.From, e.To)
+		case recovery.Dropped:
+			dropped(w, e)
 		case recovery.Lost:
 			lost(w, e)
 		case recovery.Recounted:
@@ -62,6 +66,20 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.DeviceKeepsKeys:
 			say(w, "The device still has this machine's keys, which can decrypt the answers: clear its token, or destroy the answers.")
 		}
+	}
+}
+
+func dropped(w io.Writer, entries recovery.Dropped) {
+	say(w, "The recovery drops these entries. Repeat their restrictions before you release the keys:")
+	for _, e := range entries {
+		line := strings.TrimSpace(fmt.Sprintf("%s %s", cmp.Or(e.Action, "unreadable"), e.Key))
+		if e.Action != "" {
+			line += fmt.Sprintf(" (%s, by %s)", e.Time, e.Actor.Name())
+		}
+		if e.Action.Deed().Has(fsm.Restricts) {
+			line += ", may restrict: " + strings.Join(e.Fields, "; ")
+		}
+		say(w, "  entry %d: %s", e.Index, quote.Line(line)) // the state machine has not validated these texts
 	}
 }
 
