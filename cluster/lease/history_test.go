@@ -73,3 +73,18 @@ func TestTheBeginningOfAHistoryIsNoVoice(t *testing.T) {
 	}
 	b.settle(5, "n1", "n2")
 }
+
+// TestAReplacementIsNotOutvoted: a process that is told so never serves again, so it must not inherit the verdict on an earlier one.
+func TestAReplacementIsNotOutvoted(t *testing.T) {
+	b := newBoard(t, "n1", "n2", "n3")
+	b.table.Inherit(5)
+	b.settle(5, "n1", "n2")
+	if err := b.judged("n3", 5, lease.Disagrees); !errors.Is(err, lease.ErrOutvoted) {
+		t.Fatalf("the node with another history: %v", err)
+	}
+	b.table.Recount("n3")
+	g, err := b.table.Renew(lease.Renew{Node: "n3", Boot: "replacement", Term: 2, Judged: lease.Agrees}, fixed(b.floor))
+	if err != nil || g.Outvoted || !g.Zero() {
+		t.Errorf("its replacement, which has applied nothing yet: %+v, %v", g, err)
+	}
+}

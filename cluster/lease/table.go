@@ -57,6 +57,7 @@ type standing struct {
 	refused     []string      // older twins, latest last
 	agrees      bool          // its latest process has this leader's history, with all that earlier leaders forbade
 	disagrees   bool          // its history is not this leader's
+	differing   string        // the process that last showed that; its successor may have another disk
 }
 
 // boot is one process of a node. Two are kept apart because a delayed message of the earlier one must not vouch for the later.
@@ -193,7 +194,7 @@ func (t *Table) judge(r Renew) (outvoted bool) {
 	s := t.nodes[r.Node]
 	switch {
 	case r.Judged == Disagrees:
-		s.agrees, s.disagrees = false, true
+		s.agrees, s.disagrees, s.differing = false, true, r.Boot
 	case r.Judged == Agrees && r.Applied >= t.inherited:
 		s.agrees, s.disagrees = true, false
 	}
@@ -371,8 +372,8 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 		return g
 	}
 	anchor, ok := t.anchor()
-	if t.nodes[r.Node].disagrees {
-		g.Outvoted, g.Disputed = ok, !ok // nobody knows yet who is wrong, and nobody is given anything
+	if s := t.nodes[r.Node]; s.disagrees {
+		g.Outvoted, g.Disputed = ok && s.differing == r.Boot, !ok // nobody knows yet who is wrong, and nobody is given anything
 		return g
 	}
 	g.Disputed = !ok && slices.ContainsFunc(t.voters, func(v string) bool { s := t.nodes[v]; return s != nil && s.disagrees })
