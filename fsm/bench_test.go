@@ -47,7 +47,7 @@ func BenchmarkApply(b *testing.B) {
 
 // BenchmarkRehearse measures the leader's preview of a creation, and of a command that scans the catalog.
 func BenchmarkRehearse(b *testing.B) {
-	for _, keys := range []int{5_000, 100_000} {
+	for _, keys := range []int{5_000, 25_000} {
 		s := cluster(b, true)
 		for _, data := range creates(b, s, keys) {
 			s.index++

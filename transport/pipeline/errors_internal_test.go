@@ -65,6 +65,7 @@ var outcomes = map[string]struct {
 	"control.ErrUninitialised":  {control.ErrUninitialised, outcome{kind.Uninitialised, codes.FailedPrecondition, 6}},
 	"control.ErrNotVerified":    {control.ErrNotVerified, outcome{kind.NotVerified, codes.InvalidArgument, 9}},
 	"control.ErrImportKeys":     {control.ErrImportKeys, outcome{kind.Unavailable, codes.Unavailable, 6}},
+	"control.ErrBug":            {control.ErrBug, outcome{kind.Internal, codes.Internal, 1}},
 	"control.ErrNotEnrolled":    {control.ErrNotEnrolled, outcome{kind.Sealed, codes.FailedPrecondition, 7}},
 	"control.ErrNotMember":      {control.ErrNotMember, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrToken":          {control.ErrToken, outcome{kind.Denied, codes.PermissionDenied, 4}},
@@ -174,7 +175,7 @@ func TestErrorTable(t *testing.T) {
 				log.Reset()
 				got := s.explain(err)
 				compareOutcome(t, got, row.want)
-				if row.want.kind == hidden {
+				if row.want.kind == hidden && !errors.Is(row.err, control.ErrBug) { // its text has only the action and the node
 					requireHidden(t, got, log.String(), err)
 				} else if got.Error() != err.Error() || log.Len() != 0 {
 					t.Errorf("%s: a caller reads %q, the log %q", how, got, log.String())
