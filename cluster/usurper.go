@@ -10,8 +10,9 @@ import (
 )
 
 // Raft's followers take any entries from whoever leads in a later term, and give up their own for them. That is right as long as a leader has what was committed, and raft elects no
-// other. But a stolen machine of the roster can write into its files that it alone votes, and lead with a log from before a revocation; and one reverted disk
-// can give a lagging node its majority. So a node keeps what it knows to be committed, and follows nobody who wants it replaced.
+// other. But a stolen machine of the roster can write into its files that it alone votes, and lead with a log from before a
+// revocation; and one reverted disk can give a lagging node its majority.
+// So a node keeps what it knows to be committed, and follows nobody who wants it replaced.
 
 // ErrUndoes: somebody who leads wants to undo what was committed.
 var ErrUndoes = errors.New("cluster: committed history differs")
