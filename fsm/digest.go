@@ -56,7 +56,7 @@ func (p *keyParts) each(s *State, yield func(*[32]byte)) {
 	var f frame
 	var room Key
 	s.keys.Scan(func(name KeyName, k *storedKey) bool {
-		for len(old) > 0 && old[0].key.name < name {
+		for len(old) > 0 && old[0].key != k && old[0].key.name < name {
 			old = old[1:]
 		}
 		if len(old) > 0 && old[0].key == k {

@@ -43,8 +43,8 @@ func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
 // Algorithms lists the algorithms of the keys that are not destroyed, in order.
 func (s *State) Algorithms() []string {
 	found := map[string]bool{}
-	s.scanKeys(func(_ KeyName, k *Key) bool {
-		found[k.Algorithm] = true
+	s.keys.Scan(func(_ KeyName, k *storedKey) bool {
+		found[k.algorithm()] = true
 		return true
 	})
 	return slices.Sorted(maps.Keys(found))

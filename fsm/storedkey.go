@@ -148,6 +148,14 @@ func (p *storedKey) unpack(room *Key) *Key {
 	return room
 }
 
+// algorithm does not unpack the key, because every increment of a backup asks for that of each key.
+func (p *storedKey) algorithm() string {
+	if p.extras != nil && p.extras.full != nil {
+		return p.extras.full.Algorithm
+	}
+	return p.traits.Value().algorithm
+}
+
 func (p *packedVersion) unpack(v *KeyVersion) {
 	t := p.traits.Value()
 	*v = KeyVersion{

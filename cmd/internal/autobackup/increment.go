@@ -115,7 +115,8 @@ func (s *Schedule) noticeChanges(ctx context.Context, from Source, last saved) b
 			b.administrative, b.due = b.next, cmp.Or(b.due, later(e.Time.Time(), s.fresh.looked))
 		}
 	})
-	if err != nil || b.routine && elapsed(now, cmp.Or(last.IncrementTime, last.Time), routineEvery) {
+	enrolled := b.routine && from.State().Factors().Confirmed() != last.Factors
+	if err != nil || enrolled || b.routine && elapsed(now, cmp.Or(last.IncrementTime, last.Time), routineEvery) {
 		b.due = cmp.Or(b.due, now)
 	}
 	s.mu.Lock()
@@ -156,6 +157,7 @@ func (last saved) outgrown() bool { return last.written > outgrownFactor*max(las
 func (s *Schedule) increment(ctx context.Context, from Source, last saved) error {
 	var m backup.Manifest
 	var size counter
+	factors := from.State().Factors().Confirmed()
 	err := patiently(ctx, func() error {
 		if !s.fresh.writing.TryLock() {
 			return errors.New("the previous attempt still hangs")
@@ -175,7 +177,7 @@ func (s *Schedule) increment(ctx context.Context, from Source, last saved) error
 	err = s.note(func(now *saved) {
 		if now.Name == last.Name { // else the next look does it beside the new one
 			now.Increment, now.IncrementIndex, now.IncrementTime = m.Log.Size, m.Index, s.now()
-			now.written += size
+			now.Factors, now.written = factors, now.written+size
 		}
 	})
 	if s.latest().outgrown() {

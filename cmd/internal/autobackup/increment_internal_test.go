@@ -257,3 +257,16 @@ func TestRestrictionsFollowTheIncrement(t *testing.T) {
 		}
 	}
 }
+
+// The first code completes an enrolment. Later ones are logins.
+func TestOnlyTheFirstCodeOfASecondFactorIsAdministrative(t *testing.T) {
+	r := newRig(t, config.Backup{Every: 24 * time.Hour, Directory: t.TempDir(), Keep: 1})
+	r.c.Propose(fsm.EnrolFactor{Sealed: []byte("sealed")})
+	r.after(0)
+	for i, want := range []bool{true, false} {
+		r.c.Propose(fsm.VerifyFactor{Enrolled: r.from.State().Factors().Of(r.c.Admin.ID).Index, Step: uint64(i + 1)})
+		if got := r.saves(); got != want {
+			t.Errorf("code %d causes an increment: %t", i+1, got)
+		}
+	}
+}

@@ -83,6 +83,8 @@ type saved struct {
 	IncrementTime  time.Time `json:"increment_time,omitzero"`
 	// Restrictions is the same for its file of restrictions.
 	Restrictions uint64 `json:"restrictions,omitempty"`
+	// Factors is how many second factors were confirmed when the backup or its increment began.
+	Factors int `json:"factors,omitempty"`
 	// Scheduled is, for an extra backup, the time of the last scheduled one. Extra backups do not move the schedule.
 	Scheduled time.Time `json:"scheduled,omitzero"`
 
@@ -319,6 +321,7 @@ func prefix(node string, cluster fsm.Cluster) string {
 
 func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*saved, error) {
 	fresh := &saved{Name: prefix(s.node, from.State().Cluster()) + now.UTC().Format(stampLayout) + backupSuffix, Time: now, Restriction: from.State().Barriers().LastRestriction()} // it may have later ones
+	fresh.Factors = from.State().Factors().Confirmed()
 	return fresh, patiently(ctx, func() (err error) {
 		if fresh.Mounted, err = s.mounted(); err != nil {
 			return err
