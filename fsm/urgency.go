@@ -35,7 +35,7 @@ var urgencies = map[Action]Urgency{
 	"ceremony.unseal": Incidental, "ceremony.share": Incidental, "node.unseal": Incidental, "node.restart": Incidental,
 	"node.move": Incidental, "node.device": Incidental, "node.take-grace": Incidental, "node.end-grace": Incidental,
 	"node.age-grace": Incidental, "cluster.keep-time": Incidental, "cluster.lease": Incidental, "log.floor": Incidental,
-	"barrier.done": Incidental, "barrier.held": Incidental,
+	"node.hybrid-key": Incidental, "barrier.done": Incidental, "barrier.held": Incidental,
 }
 
 // Urgency returns how soon the changes of an action must be saved.
