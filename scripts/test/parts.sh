@@ -189,7 +189,7 @@ part_modules() {
 part static "staticcheck has no complaint" files="$any_go scripts/tools/staticcheck/"
 part_static() { go tool -modfile=scripts/tools/staticcheck/go.mod staticcheck ./...; }
 
-campaigns=(TestNothingIsReleasedAgainstAnAcknowledgedRestriction TestDisksThatLie)
+campaigns=(TestNothingIsReleasedAgainstAnAcknowledgedRestriction TestDisksThatLie TestOneSickPartStopsNoHealthyNode)
 part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" suites=$node
 part_full() {
   limit=$long_limit
