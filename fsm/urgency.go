@@ -50,8 +50,8 @@ func (e Event) Urgency() Urgency {
 	return e.Action.Urgency()
 }
 
-// Confirmed counts the devices whose first code was accepted. That code completes an enrolment, which is an administrative change, but its
-// event is that of any login.
+// Confirmed counts the devices whose first code was accepted. That code completes an enrolment, which is an
+// administrative change, but its event is that of any login.
 func (fs Factors) Confirmed() (n int) {
 	fs.state.factors.Scan(func(_ Actor, f *Factor) bool {
 		if f.Step != 0 {

@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
-// BenchmarkDay runs a daily schedule over 100,000 keys, of which some are in use. An iteration is one minute, in which a key is created or
-// suspended. Run it with -benchtime 1440x.
+// BenchmarkDay runs a daily schedule over 100,000 keys, of which some are in use. An iteration is one minute, in
+// which a key is created or suspended. Run it with -benchtime 1440x.
 func BenchmarkDay(b *testing.B) {
 	for _, inUse := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint("in-use=", inUse), func(b *testing.B) {

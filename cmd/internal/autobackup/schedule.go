@@ -467,7 +467,8 @@ func (d directory) keep(n int, every time.Duration, newest string) error {
 	return errors.Join(errs...)
 }
 
-// surplus selects the backups to remove, from ascending times. A backup is extra if it follows the last scheduled one within the interval.
+// surplus selects the backups to remove, from ascending times.
+// A backup is extra if it follows the last scheduled one within the interval.
 // The last n scheduled backups stay, and so does the newest of all. Other extra backups stay only while there are no more than n in all.
 func surplus(all []time.Time, n int, every time.Duration) []time.Time {
 	var scheduled, extra []time.Time
