@@ -20,14 +20,23 @@ type Taken struct {
 //
 // First is when the lost epoch applied the command. The new log records it, and a compromise does not get a later date.
 func (m *Machine) TakeAgain(index uint64, e Entry, first Time) (Taken, []Event) {
+	r, taken := m.replay(index, e, first)
+	if r == nil {
+		return taken, nil
+	}
+	return taken, r.events
+}
+
+// replay is TakeAgain with the record of what was tried, which is nil if the command has nothing to replay.
+func (m *Machine) replay(index uint64, e Entry, first Time) (*restore, Taken) {
 	if begun, ok := e.Command.(BeginEpoch); ok && begun.Complete { // it restricted nothing, and does not use up the index
-		return Taken{}, nil
+		return nil, Taken{}
 	}
 	r := &restore{execution: m.alone(index, e, first)}
 	if c, ok := e.Command.(replayer); ok {
-		return c.replay(r), r.events
+		return r, c.replay(r)
 	}
-	return Taken{}, nil
+	return r, Taken{}
 }
 
 // replayer is a command that a restore must not forget. Every command with the trait Restricts or Replaces is one.
@@ -41,6 +50,8 @@ type restore struct {
 	*execution
 	applied   bool     // a part of the command was applied
 	obstacles []string // why the restriction is not in force, or not all of it
+	// reservations are reported even if they hold nothing. Every refusal is one.
+	reservations []string
 }
 
 // cannot records why the restriction is not in force.
@@ -53,6 +64,9 @@ func (r *restore) try(part Command) Result {
 	x := &execution{state: r.state, entry: e, deed: DeedOf(part), index: r.index, alone: true, first: r.first}
 	result, events := x.settled()
 	r.events = append(r.events, events...)
+	if result.Code != CodeOK {
+		r.reservations = append(r.reservations, result.Message)
+	}
 	return result
 }
 
@@ -63,7 +77,7 @@ func (r *restore) repeat(subject string, parts ...Command) Taken {
 		case result.Code == CodeOK:
 			r.applied = true
 		case subject == clusterSubject && (result.Code == CodeNotFound || result.Code == CodeExists):
-			// The backup has no such holder, or the restriction is in force already.
+			// The backup has no such holder, or the restriction is in force already. Machine.Replay reports it.
 		default:
 			r.cannot(result.Message)
 		}

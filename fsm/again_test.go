@@ -172,32 +172,13 @@ func TestAReplacedAuthorityIsReplacedAgain(t *testing.T) {
 
 // TestEveryCommandIsDecided: DESIGN.md says of each what a restore does with it. What is taken again needs its command in the log.
 func TestEveryCommandIsDecided(t *testing.T) {
-	text, err := os.ReadFile("DESIGN.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, _ := strings.Cut(string(text), "| command | what a restore does |\n|---|---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	decided := map[fsm.Action]string{}
-	for line := range strings.SplitSeq(table, "\n") {
-		cells := strings.Split(line, "|")
-		if len(cells) != 4 {
-			t.Fatalf("no row of two cells: %q", line)
-		}
-		for _, name := range regexp.MustCompile("`[^`]+`").FindAllString(cells[1], -1) {
-			a := fsm.Action(strings.Trim(name, "`"))
-			if decided[a] != "" || !a.Deed().Writes() {
-				t.Errorf("%s stands there twice, or is no command", a)
-			}
-			decided[a] = strings.TrimSpace(cells[2])
-		}
-	}
+	decided := restoreTable(t)
 	for d := range fsm.Deeds() {
 		if !d.Writes() {
 			continue
 		}
 		taken, nothing := strings.HasPrefix(decided[d.Action], "again: "), strings.HasPrefix(decided[d.Action], "nothing: ")
-		if !taken && !nothing {
+		if !taken && !nothing && !strings.HasPrefix(decided[d.Action], "by its event: ") {
 			t.Errorf("%s: DESIGN.md does not say whether it can leave somebody less than before, and what a restore does then", d.Action)
 		}
 		if taken && !d.Has(fsm.Restricts) && !d.Has(fsm.Replaces) {
@@ -247,6 +228,31 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			t.Errorf("%s: a restore forgets it: %T.replay takes nothing away", d.Action, c)
 		}
 	}
+}
+
+// restoreTable reads what DESIGN.md says of each command.
+func restoreTable(t *testing.T) map[fsm.Action]string {
+	text, err := os.ReadFile("DESIGN.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(text), "| command | what a restore does |\n|---|---|\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	decided := map[fsm.Action]string{}
+	for line := range strings.SplitSeq(table, "\n") {
+		cells := strings.Split(line, "|")
+		if len(cells) != 4 {
+			t.Fatalf("no row of two cells: %q", line)
+		}
+		for _, name := range regexp.MustCompile("`[^`]+`").FindAllString(cells[1], -1) {
+			a := fsm.Action(strings.Trim(name, "`"))
+			if decided[a] != "" || !a.Deed().Writes() {
+				t.Errorf("%s stands there twice, or is no command", a)
+			}
+			decided[a] = strings.TrimSpace(cells[2])
+		}
+	}
+	return decided
 }
 
 var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "{name}", MaxLife: time.Hour, Certificates: [][]byte{[]byte("ca")}}

@@ -298,12 +298,14 @@ func (c Certificate) revoke(x *execution, reason string) {
 	x.state.certificates.Set(c.Serial, &c)
 	x.emit(Event{
 		Action: Action(c.Kind() + ".revoke"), Subject: c.subject(), SubjectID: c.Serial, From: "valid", To: "revoked",
-		Reason: reason, Detail: "role=" + string(c.Role) + " name=" + c.Name,
+		Reason: reason, Detail: holderDetail(c.Role, c.Name),
 	})
 	if c.Role == RoleAdministrator {
 		x.endTokensOf(c)
 	}
 }
+
+func holderDetail(role Role, name string) string { return "role=" + string(role) + " name=" + name }
 
 // endTokensOf ends what a dismissed administrator could still let machines join with: what he made with that certificate, and the rest when it was his last.
 func (x *execution) endTokensOf(dismissed Certificate) {

@@ -109,6 +109,8 @@ func (c ChangeKey) replayTransition(r *restore) Taken {
 		r.cannot(result.Message + ", and it was compromised")
 	case result.Code == CodeOK:
 		r.applied = true
+	case result.Code != CodeState && result.Code != CodeNotFound:
+		r.cannot(result.Message)
 	}
 	return r.finish(keySubject(c.Name))
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. A folder without one works with the zero
-// settings. It gives and takes no right, and no other protocol reads it.
+// settings. No other protocol reads it.
 type Mount struct {
 	Folder      string `cbor:"1,keyasint,omitempty" level:"2"` // empty: the keys outside every folder
 	Path        string `cbor:"2,keyasint,omitempty" level:"2"` // as it is listed: the folder, which may be followed by "transit"

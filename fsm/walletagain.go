@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,8 +101,8 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	if p, has := s.spends.Get(r.spendOf[t.Replaces]); has && t.Replaces != "" {
 		before, c.Consumes = p, p.Consumes
 	}
-	if len(c.Consumes) == 0 { // the event does not name its inputs, so no later transaction can replace this one
-		c.Consumes = []string{"lost/" + formatUint(x.index)}
+	if len(c.Consumes) == 0 { // the event does not name its inputs, so only the same transaction can join this one: see Rejoin
+		c.Consumes = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
 	}
 	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
 	g := signing{Transfer: hash, Payments: chain.counted(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
@@ -158,4 +160,36 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 		c.Transfer.Payments = append(c.Transfer.Payments, p)
 	}
 	return c
+}
+
+// lostPrefix begins what a recounted transfer consumes if its event does not say. It covers the payments, so that an event which
+// understates them, in a log that nobody has signed, cannot get a transaction past the limits.
+func (t *Transfer) lostPrefix() string {
+	text := fmt.Appendln(nil, t.ChainID, t.From)
+	for _, p := range t.Payments {
+		text = fmt.Appendln(text, p.To, p.Token, p.Amount.Int())
+	}
+	return fmt.Sprintf("lost/%x/", sha256.Sum256(text))
+}
+
+// Rejoin makes a transaction that a restore has counted consume what the restore recorded for it, so that replicas take it for a
+// repeat. hasID reports whether the transaction has the given id. The proposer decides this, because replicas never see the bytes.
+func (ws Wallets) Rejoin(c *SignTransfer, hasID func(string) bool) {
+	prefix := c.Transfer.lostPrefix()
+	for _, id := range c.Transfer.withdrawals() { // an id can outlive its spend
+		u, has := ws.state.withdrawals.Get(inWallet(c.Name, id))
+		if has && len(u.Consumes) == 1 && strings.HasPrefix(u.Consumes[0], prefix) && hasID(u.Last) {
+			c.Consumes = u.Consumes
+			return
+		}
+	}
+	prefix = inWallet(c.Name, prefix)
+	ws.state.windows.consumed.Ascend(prefix, func(consumed string, p *spend) bool {
+		inside := strings.HasPrefix(consumed, prefix)
+		if inside && slices.ContainsFunc(p.Signings, func(g signing) bool { return hasID(g.ID) }) {
+			c.Consumes = p.Consumes
+			return false
+		}
+		return inside
+	})
 }

@@ -59,6 +59,7 @@ func TestTheWordingOfRefusalsStaysOutOfTheState(t *testing.T) {
 		// These quote refusals in the event that holds a key. That happens once, on the node that restores a backup, and no other node
 		// applies it again: the new epoch starts from a snapshot.
 		"repeat", "replayTransition",
+		"try", // for the output of a restore
 	}
 	files, err := filepath.Glob("*.go")
 	if err != nil {

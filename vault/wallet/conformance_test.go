@@ -50,7 +50,9 @@ type sample struct {
 
 func (s sample) payment(i int) wallet.Request {
 	transaction := strings.ReplaceAll(s.Payments[i].Transaction, "IN_AN_HOUR", inAnHour)
-	return wallet.Request{Name: "imported", Transaction: []byte(transaction), PSBT: []byte(s.Payments[i].PSBT)}
+	return wallet.Request{
+		Name: "imported", Transaction: []byte(transaction), PSBT: []byte(s.Payments[i].PSBT), Withdrawal: []string{"w0", "w1"}[i],
+	}
 }
 
 // rules allow one of the payments.
@@ -99,6 +101,7 @@ func TestEveryChainConforms(t *testing.T) {
 			private := s.imports(t)
 			s.refusesMalformedRequests(t)
 			s.signsWithinALimit(t)
+			s.retriesAfterARestore(t)
 			s.recovers(t, private)
 		})
 	}
@@ -214,5 +217,34 @@ func (s subject) recovers(t *testing.T, private []byte) {
 	}
 	if _, err := account.Recover(bytes.Repeat([]byte{7}, len(private)), nil); err == nil {
 		t.Error("the recovery accepts another key")
+	}
+}
+
+// retriesAfterARestore counts the payment of signsWithinALimit on the state before it, within the wallet's period and after it.
+func (s subject) retriesAfterARestore(t *testing.T) {
+	m, lost := fsm.New(), []fsm.Event(nil)
+	var saved *fsm.State
+	for i, log := 0, s.Log(); !slices.ContainsFunc(lost, fsm.Event.SignedByWallet); i++ {
+		var err error
+		saved = m.Publish()
+		_, lost, err = m.Apply(uint64(i+1), log[i])
+		noError(t, err)
+	}
+	expect := func(after time.Duration, payment int, withdrawal string, signs bool) {
+		t.Helper()
+		restored, r := fsm.Continue(saved), s.payment(payment)
+		restored.CountAgain(saved.Applied()+1, lost[0].Time.Add(after), lost)
+		r.Withdrawal = withdrawal
+		if result, err := s.node.Wallets.ResultIn(restored.Publish(), s.Admin, r); err != nil || (result.Code == fsm.CodeOK) != signs {
+			t.Errorf("payment %d for %q after %s: %+v, %v", payment, withdrawal, after, result, err)
+		}
+	}
+	expect(0, 0, "w0", true)
+	expect(0, 0, "", true)
+	expect(0, 1, "w0", false)
+	if !s.chain.Family().Replaces() {
+		expect(0, 0, "w1", false)
+		expect(time.Hour, 0, "w0", true)
+		expect(time.Hour, 1, "w0", false)
 	}
 }

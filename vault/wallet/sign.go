@@ -58,6 +58,9 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if j.Decoded, err = a.decode(name, r); err != nil {
 		return j, err
 	}
+	if j.HasID != nil {
+		s.Wallets().Rejoin(&j.Command, j.HasID)
+	}
 	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
 	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
 	j.untimely = j.judgeExpiration(max(s.Time(), fsm.TimeOf(now)))

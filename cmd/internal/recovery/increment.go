@@ -77,3 +77,23 @@ func (r *Restoration) content(key *ceremony.BackupIdentity) (*backup.Content, er
 	}
 	return r.file.ContentWith(r.increment, key)
 }
+
+// tellAddedAccess lists the access that the increment adds to the backup, because an intruder's grants would be among it.
+func (r *Restoration) tellAddedAccess(content *backup.Content, state *fsm.State) error {
+	if r.increment == nil {
+		return nil
+	}
+	var added AddedAccess
+	for e, err := range content.Added() {
+		if err != nil {
+			return err
+		}
+		if state.AddsAccess(e) {
+			added = append(added, e)
+		}
+	}
+	if len(added) > 0 {
+		r.tell.of(added)
+	}
+	return nil
+}

@@ -9,6 +9,7 @@ import (
 	"hash"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
@@ -36,6 +37,10 @@ type later struct {
 
 	material uint64 // as Manifest.Material
 	outdated bool   // it ends before the backup does
+
+	size   uint64 // of the log at its end
+	level  uint32 // the feature level that it declares, or 0
+	sparse bool   // it lacks the events of changes that cannot be replayed
 }
 
 // openLater checks that a file continues the backup's log, by the word of a node that the custodians know.
@@ -97,14 +102,14 @@ func (l *inClear) take(e fsm.Event) {
 	if _, epoch := e.RaisedFloor(); epoch > l.epoch {
 		l.epoch = epoch
 	}
-	l.until = e.Time
+	l.until, l.size = e.Time, e.Leaf+1
 	if e.Leaf < l.since {
 		return
 	}
 	if e.BringsMaterial() {
 		l.material = e.Leaf + 1
 	}
-	if len(e.Command) > 0 || e.BringsMaterial() || e.SignedByWallet() {
+	if e.MattersToRestore() || e.SignedByWallet() {
 		l.events = append(l.events, e)
 	}
 }
@@ -143,6 +148,7 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 		return later{}, errors.Join(fmt.Errorf("its log ends with event %d, before the backup's %d", seen.Leaves, saved.Log.Size), seen.Damage)
 	}
 	l := later{first: seen.First, until: fsm.Time(seen.Stamp), epoch: m.Epoch, sum: seen.Sum, close: func() error { return nil }}
+	l.size = seen.Leaves
 	l.read = func(with *ceremony.BackupIdentity) ([]fsm.Event, error) {
 		secret, err := deposits.Open(with)
 		if err != nil {
@@ -255,6 +261,7 @@ func openRestrictions(path string, saved backup.Manifest) (l later, err error) {
 		return l, fmt.Errorf("it begins after a later backup, with event %d, and this backup ends with event %d: what was revoked in between is missing", m.Since, saved.Log.Size)
 	}
 	l = later{until: fsm.TimeOf(m.Time), epoch: m.Epoch, sum: f.Sum(), rosters: m.Rosters, close: f.Close, material: m.Material}
+	l.size, l.level, l.sparse = m.Log.Size, m.Level, !m.Changes
 	l.outdated = m.Epoch <= saved.Epoch && m.Since < saved.Log.Size && m.Log.Size <= saved.Log.Size
 	l.read = func(key *ceremony.BackupIdentity) (all []fsm.Event, err error) {
 		content, err := f.Content(key)
@@ -272,6 +279,14 @@ func openRestrictions(path string, saved backup.Manifest) (l later, err error) {
 		return all, nil
 	}
 	return l, nil
+}
+
+// onlyRestrictions reports whether l records a time for which no file has the changes that cannot be replayed.
+func (r *Restoration) onlyRestrictions(l later) bool {
+	covers := func(other later) bool {
+		return !other.sparse && other.first <= r.saved.Log.Size && other.size >= l.size && max(other.epoch, r.saved.Epoch) == l.epoch
+	}
+	return l.sparse && (l.size > r.saved.Log.Size || l.epoch > r.saved.Epoch) && !slices.ContainsFunc(r.later, covers)
 }
 
 // ErrGap: a log begins after the backup ends.

@@ -39,10 +39,27 @@ type Gap struct {
 }
 
 // Replayed reports the outcome of replaying a restriction that came after the backup.
-type Replayed struct {
-	Event   fsm.Event
-	Outcome fsm.Taken
+type Replayed fsm.Replayed
+
+// Raised reports that the restored cluster was raised to the feature level of the lost one.
+type Raised struct{ Level uint32 }
+
+// LostChanges has the events of the changes that the restored cluster lacks.
+type LostChanges []fsm.Event
+
+// OnlyRestrictions reports a file that cannot show which other changes were made after a time.
+type OnlyRestrictions struct {
+	Path  string
+	After time.Time
 }
+
+// AddedAccess has the events of an increment that may have given access.
+type AddedAccess []fsm.Event
+
+func (Raised) event()           {}
+func (LostChanges) event()      {}
+func (OnlyRestrictions) event() {}
+func (AddedAccess) event()      {}
 
 // NoIncrement reports that the keys made after a time are not restored, if there are any.
 type NoIncrement struct {

@@ -75,6 +75,9 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 	if err != nil {
 		return done, err
 	}
+	if err := r.tellAddedAccess(content, state); err != nil {
+		return done, err
+	}
 	later, err := r.laterEvents(key)
 	if err != nil {
 		return done, err

@@ -71,6 +71,11 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 	if r.increment == nil {
 		tell.of(NoIncrement{autobackup.Increment(path), r.saved.Time})
 	}
+	for _, l := range r.later {
+		if r.onlyRestrictions(l) {
+			r.tell.of(OnlyRestrictions{l.path, r.saved.Time})
+		}
+	}
 	if r.token, err = newToken(cfg, tell); err == nil {
 		_, err = datadir.NewSeed(cfg.DataDir, r.token, r.saved.Level) // before the request needs it, so that it is marked as original
 	}
@@ -321,6 +326,9 @@ func (r *Restoration) fill(
 	if err := putLog(s.journal, state.Cluster().Floor, content.Events()); err != nil {
 		return err
 	}
+	if err := r.tellAddedAccess(content, state); err != nil {
+		return err
+	}
 	index := max(state.Applied()+1, s.remains.Next())
 	if err := s.apply(index, signed, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
 		return err
@@ -393,17 +401,23 @@ func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error
 	if err != nil {
 		return err
 	}
-	for _, e := range all {
-		if len(e.Command) == 0 {
-			continue
-		}
-		c, err := fsm.DecodeCommand(e.Command)
-		if err != nil {
-			return fmt.Errorf("%s of %s at %s: %w", e.Action, e.Subject, e.Time, err)
-		}
-		taken, events := s.machine.TakeAgain(s.State().Applied()+1, fsm.Entry{Command: c, Actor: e.Actor, Time: fsm.TimeOf(time.Now())}, e.Time)
-		s.keep(events)
-		r.tell.of(Replayed{e, taken})
+	log := fsm.LostLog{Events: all, Sparse: slices.ContainsFunc(r.later, r.onlyRestrictions)}
+	for _, l := range r.later {
+		log.Level = max(log.Level, l.level)
+	}
+	done, events, err := s.machine.Replay(fsm.TimeOf(time.Now()), fsm.ActorOf(r.saved.Cluster, fsm.RoleNode, string(s.Self)), log)
+	if err != nil {
+		return err
+	}
+	s.keep(events)
+	if done.Level != 0 {
+		r.tell.of(Raised{done.Level})
+	}
+	for _, c := range done.Commands {
+		r.tell.of(Replayed(c))
+	}
+	if len(done.Lost) > 0 {
+		r.tell.of(LostChanges(done.Lost))
 	}
 	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), all)
 	s.keep(events)

@@ -128,7 +128,7 @@ func TestRestrictions(t *testing.T) {
 		}
 		actions := []fsm.Action{}
 		for e, err := range content.Restrictions() {
-			if err != nil || len(e.Command) == 0 {
+			if err != nil || (len(e.Command) == 0) != (e.Action == fsm.ActionResume) {
 				t.Fatalf("%+v, %v", e, err)
 			}
 			actions = append(actions, e.Action)
@@ -143,7 +143,7 @@ func TestRestrictions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff([]fsm.Action{fsm.ActionSuspend, fsm.ActionCompromise}, restricted()); diff != "" {
+	if diff := cmp.Diff([]fsm.Action{fsm.ActionSuspend, fsm.ActionResume, fsm.ActionCompromise}, restricted()); diff != "" {
 		t.Error(diff)
 	}
 	if _, err := n.Backups.SaveRestrictions(t.Context(), io.Discard, n.Replica.State().Tree().Size+1); !errors.Is(err, backup.ErrLog) {

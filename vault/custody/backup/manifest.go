@@ -37,6 +37,8 @@ type Manifest struct {
 	// Material is, in a file of restrictions, the size of the log after its last event that brought key material since the backup. An
 	// increment with fewer events lacks that material. It is 0 if there was none, or the release that wrote the file did not record it.
 	Material uint64
+	// Changes reports that a file of restrictions also has the events of the changes that a restore cannot replay.
+	Changes bool
 	// Base is zero, except in an increment, where it is the Digest of the backup that it continues, and Since that backup's events.
 	Base [32]byte
 	// Checkpoint is Log, signed by the node, for whoever keeps the log's checkpoints.
@@ -91,6 +93,7 @@ type manifestText struct {
 	First      uint64       `json:"log_first_leaf,omitempty"`
 	Since      uint64       `json:"restrictions_since,omitempty"`
 	Material   uint64       `json:"key_material_until,omitempty"`
+	Changes    bool         `json:"with_other_changes,omitempty"`
 	Base       string       `json:"base_state_digest,omitempty"`
 	Algorithms []string     `json:"algorithms"`
 	Master     masterText   `json:"master"`
@@ -146,7 +149,7 @@ func each[A, B any](all []A, convert func(A) B) []B {
 
 func (m Manifest) encode() ([]byte, error) {
 	t := manifestText{
-		Level: m.Level, Material: m.Material,
+		Level: m.Level, Material: m.Material, Changes: m.Changes,
 		Format: Format, Cluster: m.Cluster, Epoch: m.Epoch, Index: m.Index, Time: m.Time, Written: m.Written, Node: m.Node, Alone: m.Alone, Identity: m.Identity, Software: m.Software,
 		Digest: hex.EncodeToString(m.Digest[:]), Checkpoint: m.Checkpoint, First: m.First, Since: m.Since, Algorithms: m.Algorithms,
 		Master: masterText{m.Master.Generation, m.Master.Threshold, m.Master.Commitments, m.Master.Check, m.Master.Backup},
@@ -189,7 +192,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 		return Manifest{}, fmt.Errorf("%w: the digest of its state is malformed", ErrBackup)
 	}
 	m := Manifest{
-		Level: max(t.Level, t.StateLevel), Material: t.Material,
+		Level: max(t.Level, t.StateLevel), Material: t.Material, Changes: t.Changes,
 		Cluster: t.Cluster, Epoch: t.Epoch, Index: t.Index, Time: t.Time, Written: t.Written, Node: t.Node, Alone: t.Alone, Identity: t.Identity, Software: t.Software,
 		Digest: [32]byte(digest), Checkpoint: t.Checkpoint, First: t.First, Since: t.Since, Algorithms: t.Algorithms,
 		Master: fsm.Master{Generation: t.Master.Generation, Threshold: t.Master.Threshold, Commitments: t.Master.Commitments, Check: t.Master.Check, Backup: t.Master.Backup},

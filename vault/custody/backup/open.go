@@ -292,10 +292,15 @@ func (c *Content) Events() iter.Seq2[[]byte, error] {
 }
 
 // Restrictions yields, of a file that WriteRestrictions made, the events that took a right away, each with its command, and
-// from feature level 3 on those that brought key material.
-func (c *Content) Restrictions() iter.Seq2[fsm.Event, error] {
+// from feature level 3 on the others that matter to a restore.
+func (c *Content) Restrictions() iter.Seq2[fsm.Event, error] { return c.decoded(restrictionsName) }
+
+// Added yields the events that an increment adds to its backup, including those before its retention point.
+func (c *Content) Added() iter.Seq2[fsm.Event, error] { return c.decoded(logName) }
+
+func (c *Content) decoded(member string) iter.Seq2[fsm.Event, error] {
 	return func(yield func(fsm.Event, error) bool) {
-		r, closer, err := c.open(restrictionsName)
+		r, closer, err := c.open(member)
 		if err != nil {
 			yield(fsm.Event{}, err)
 			return

@@ -45,6 +45,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	for _, in := range spend.Signings() {
 		d.Inputs = append(d.Inputs, in.ForWallet())
 	}
+	d.HasID = func(id string) bool { return id == spend.TxID }
 	d.Assemble = func(signatures [][]byte) (s chain.Signed, err error) {
 		s.ID = spend.TxID
 		s.PSBT, s.Transaction, err = spend.Signed(signatures)

@@ -64,6 +64,9 @@ type Decoded struct {
 	// Lifetime before that.
 	Expiration fsm.Time
 	Lifetime   time.Duration
+	// HasID reports whether Assemble would return this id. A retry after a restore is recognised by it. It may be nil for a transaction
+	// with a nonce.
+	HasID func(id string) bool
 	// Assemble takes one signature for each input.
 	Assemble func(signatures [][]byte) (Signed, error)
 }

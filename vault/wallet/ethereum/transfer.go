@@ -223,6 +223,7 @@ func (d *decoded) readMessage(message []byte) ([32]byte, error) {
 func (d *decoded) signsMessage(t fsm.Transfer, digest [32]byte) {
 	id := fmt.Sprintf("0x%x", digest)
 	d.Command = fsm.SignTransfer{Transfer: t}
+	d.HasID = func(other string) bool { return other == id }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) {
 		signature, err := MessageSignature(signatures[0])
 		return chain.Signed{ID: id, Signature: signature}, err

@@ -43,6 +43,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	}
 	d.Command = fsm.SignTransfer{Transfer: t, Fee: fsm.UnitsOf(e.fee()), Size: uint32(len(m.signed(nil)) + ed25519.SignatureSize)}
 	d.Inputs = []hsm.WalletInput{{Plain: hsm.SignInput{Scheme: hsm.SchemeEd25519, Message: m.raw}}}
+	d.HasID = func(id string) bool { return ed25519.Verify(a.address[:], m.raw, base58.Decode(id)) }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) {
 		raw := m.signed(signatures[0])
 		return chain.Signed{ID: base58.Encode(signatures[0]), Transaction: raw, Text: base64.StdEncoding.EncodeToString(raw)}, nil

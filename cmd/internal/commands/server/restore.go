@@ -47,7 +47,7 @@ Access that was revoked after the backup must stay revoked. A scheduled backup h
 records such changes. It is read automatically, so keep the two files together. Pass other sources with --log, in both steps: an
 export of the lifecycle log (conclave log export), or what is left of a node's data directory.
 
-Keys that were made after a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
+Keys and changes since a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
 and the cluster is then restored as it was when that file was written. A rehearsal reads neither file, unless you pass a copy with --log.
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
@@ -56,6 +56,7 @@ contain every revocation. If a log export or a data directory shows that a walle
 against the wallet's limits.
 
 The restore names the keys that are lost, and those that need a release even with --complete: wallets, and keys with a usage limit.
+It also lists the changes that are lost, and the access that the increment adds. It raises the feature level if the lost cluster had.
 
 With --rehearse, nothing is restored. Run the same steps on a machine that is not a node, to check that the custodians can open the
 backup and that every key in it can be unwrapped. No key is used, the cluster keeps running, and its data on this machine is wiped

@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // To returns a Progress that writes a line to w for each event.
@@ -37,7 +36,17 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.Incremented:
 			say(w, "%s brings the backup forward to %s", e.Path, e.Manifest.Time.Format(time.RFC3339))
 		case recovery.Replayed:
-			replayed(w, e.Event, e.Outcome)
+			replayed(w, fsm.Replayed(e))
+		case recovery.Raised:
+			say(w, "the feature level is raised to %d, which the lost cluster had reached", e.Level)
+		case recovery.LostChanges:
+			listChanges(w, e, "warning: these changes are lost. Repeat those that restricted something, before you release keys")
+		case recovery.AddedAccess:
+			listChanges(w, e, "the increment has these changes, which may add access. Undo any that an intruder made")
+		case recovery.OnlyRestrictions:
+			say(w, "warning: %s has only the restrictions that can be replayed. Other changes after %s, such as those of mounts, decoys, "+
+				"address lists and second factors, are lost without being named. Add the newest increment, or a log with --log",
+				e.Path, e.After.Format(time.RFC3339))
 		case recovery.ClassicalMaster:
 			say(w, "the master key in this backup is not post-quantum, and a restore undoes any later rotation; rotate it afterwards: "+
 				"conclave help rotate-master")
@@ -46,7 +55,8 @@ func To(w io.Writer) recovery.Progress {
 				"time. For the later records, repeat the rehearsal with a newer backup. That needs new answers, so ask the "+
 				"custodians to stay.", e.Path)
 		case recovery.NoIncrement:
-			say(w, "no increment is read (%s), so any keys made after %s are left out", e.Path, e.After.Format(time.RFC3339))
+			say(w, "no increment is read (%s), so any keys made after %s are left out, as are other changes that cannot be replayed",
+				e.Path, e.After.Format(time.RFC3339))
 		case recovery.KeysMissing:
 			keysMissing(w, e)
 		case recovery.Outdated:
@@ -80,26 +90,6 @@ func dropped(w io.Writer, entries recovery.Dropped) {
 			line += ", may restrict: " + strings.Join(e.Fields, "; ")
 		}
 		say(w, "  entry %d: %s", e.Index, quote.Line(line)) // the state machine has not validated these texts
-	}
-}
-
-func replayed(w io.Writer, e fsm.Event, taken fsm.Taken) {
-	what := fmt.Sprintf("%s of %s (%s, by %s)", e.Action, e.Subject, e.Time, e.Actor.Name())
-	taken.Why = spelling.Current(taken.Why)
-	switch {
-	case taken.Applied && e.Action == fsm.OpExport: // nothing leaves now
-		say(w, "recorded again: %s", what)
-	case taken.Applied:
-		say(w, "applied again: %s", what)
-	case taken.Held != "":
-		if e.Detail != "" {
-			what += ", " + e.Detail
-		}
-		say(w, "not applied again: %s: %s. So %s is held until an administrator has reviewed it", what, taken.Why, taken.Held)
-	case taken.Why != "":
-		say(w, "not applied again: %s: %s", what, taken.Why)
-	case e.Action.On() != "node": // those are others by now
-		say(w, "not needed again: %s", what)
 	}
 }
 

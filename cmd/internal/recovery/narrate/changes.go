@@ -1,0 +1,57 @@
+package narrate
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/spelling"
+)
+
+func replayed(w io.Writer, r fsm.Replayed) {
+	e, taken := r.Event, r.Outcome
+	switch why := spelling.Current(taken.Why); {
+	case taken.Applied && e.Action == fsm.OpExport: // nothing leaves now
+		say(w, "recorded again: %s", headline(e))
+	case taken.Applied:
+		say(w, "applied again: %s", headline(e))
+	case taken.Held != "":
+		say(w, "not applied again: %s: %s. So %s is held until an administrator has reviewed it", change(e), why, taken.Held)
+	case r.Partly:
+		say(w, "not fully applied again: %s: %s", change(e), why)
+	default:
+		say(w, "not applied again: %s: %s", change(e), why)
+	}
+}
+
+// listChanges has no limit, so that a flood of changes cannot hide one.
+func listChanges(w io.Writer, events []fsm.Event, heading string) {
+	say(w, "%s:", heading)
+	for _, e := range events {
+		say(w, "  %s", change(e))
+	}
+}
+
+func headline(e fsm.Event) string {
+	return fmt.Sprintf("%s of %s (%s, by %s)", e.Action, e.Subject, e.Time, e.Actor.Name())
+}
+
+// change describes an event in enough detail to repeat it or undo it.
+func change(e fsm.Event) string {
+	text := headline(e)
+	if e.Version != 0 {
+		text += fmt.Sprintf(", version %d", e.Version)
+	}
+	if e.To != "" {
+		text += ", became " + e.To
+	} else if e.From != "" {
+		text += ", no longer " + e.From
+	}
+	if e.Detail != "" {
+		text += ", " + e.Detail
+	}
+	if e.Action == fsm.ActionOf(fsm.SetDecoy{}) {
+		text += ", a decoy was marked or unmarked: ask that person which key it was"
+	}
+	return text
+}

@@ -1,0 +1,226 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// LostLog is what the files of a restore record of the time after its state.
+type LostLog struct {
+	Events []Event // in their order; see Event.MattersToRestore
+	Level  uint32  // the highest feature level that a file declares, or 0
+	// Sparse reports that a part is known only from the events that carry a command.
+	Sparse bool
+}
+
+// Replay is what came of a LostLog.
+type Replay struct {
+	Level    uint32 // to which the state was raised, or 0
+	Commands []Replayed
+	// Lost has the changes that no replay has reproduced. The event that carries a command is in Commands instead.
+	Lost []Event
+}
+
+// Replayed is the outcome of the command that an event carries. Why is empty only if the command was applied without any reservation.
+type Replayed struct {
+	Event   Event
+	Outcome Taken
+	Partly  bool // something was applied, although Outcome.Applied is false
+}
+
+// MattersToRestore reports whether a restore replays the event's command, or must name the event if its change is lost.
+func (e Event) MattersToRestore() bool {
+	return len(e.Command) > 0 || e.BringsMaterial() || e.outlivesNodes()
+}
+
+const verifyFactor Action = "factor.verify"
+
+// outlivesNodes reports whether the event is of an administrative change that a new epoch does not undo anyway.
+func (e Event) outlivesNodes() bool {
+	switch e.Action {
+	case abortCeremony: // the shares that it dealt may still open the master key
+		return true
+	case verifyFactor: // the first code completes an enrolment
+		return e.To == "verified"
+	case "cluster.seal", "cluster.epoch", "cluster.gossip-key", "cluster.confirm-clock", "key.hold", "key.erased", "master.rewrap":
+		return false
+	}
+	return e.Action.Urgency() == Administrative && e.Action.On() != "node" && e.Action.On() != "ceremony"
+}
+
+// Replay applies the restrictions of a lost log to a state that nobody serves. It does not take a replay method's word for the
+// outcome: it sees every refusal, and compares the events of each replay with those of the lost entry.
+func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events []Event, err error) {
+	level, err := lost.level()
+	if err != nil {
+		return done, nil, err
+	}
+	for m.work.FeatureLevel() < level {
+		raise := RaiseFeatureLevel{Level: m.work.FeatureLevel() + 1}
+		for _, id := range m.work.nodes.Keys() { // the only member runs this program
+			raise.Nodes = append(raise.Nodes, NodeLevel{id, FeatureLevel})
+		}
+		result, raised := m.ApplyAlone(m.work.applied+1, Entry{Command: raise, Actor: by, Time: now})
+		if result.Code != CodeOK {
+			return done, nil, fmt.Errorf("the lost cluster was at feature level %d: %s", level, result.Message)
+		}
+		done.Level, events = raise.Level, append(events, raised...)
+	}
+	for rest := lost.Events; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Index == rest[0].Index && rest[n].Time == rest[0].Time {
+			n++
+		}
+		events, rest = append(events, done.entry(m, now, rest[:n], lost.Sparse)...), rest[n:]
+	}
+	return done, events, nil
+}
+
+// level is the highest feature level that the lost cluster is known to have reached. It fails unless every command can be decoded.
+func (l LostLog) level() (uint32, error) {
+	level := l.Level
+	for _, e := range l.Events {
+		for n := level + 1; n <= FeatureLevel; n++ {
+			if e.Action == ActionOf(RaiseFeatureLevel{}) && e.To == levelName(n) {
+				level = n
+			}
+		}
+		if len(e.Command) == 0 {
+			continue
+		}
+		c, err := DecodeCommand(e.Command)
+		if err != nil {
+			return 0, fmt.Errorf("%s of %s at %s: %w", e.Action, e.Subject, e.Time, err)
+		}
+		level = max(level, needOf(c, DeedOf(c)).level)
+	}
+	return level, nil
+}
+
+// entry replays and judges the events of one lost entry, and returns the new events.
+func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
+	reproduced := map[effect]bool{}
+	missing := func(e Event) bool { return e.outlivesNodes() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
+	for _, e := range lost {
+		if len(e.Command) == 0 {
+			continue
+		}
+		c := must(DecodeCommand(e.Command)) // LostLog.level has decoded it
+		r, taken := m.replay(m.work.applied+1, Entry{Command: c, Actor: e.Actor, Time: now}, e.Time)
+		if r == nil {
+			continue
+		}
+		r.repeatRevocations(lost, sparse)
+		if rules, is := c.(SetWalletRules); is {
+			r.doubtLists(&rules.Rules, done.Lost, sparse)
+		}
+		for _, again := range r.events {
+			reproduced[again.effect()] = true
+		}
+		events = append(events, r.events...)
+		if taken != (Taken{}) || e.outlivesNodes() || e.Action.Urgency() == Routine {
+			judged := r.judge(taken, slices.ContainsFunc(lost, missing))
+			done.Commands = append(done.Commands, Replayed{e, judged, taken.Applied && !judged.Applied && len(r.events) > 0})
+		}
+	}
+	for _, e := range lost {
+		if len(e.Command) == 0 && missing(e) {
+			done.Lost = append(done.Lost, e)
+		}
+	}
+	return events
+}
+
+// judge corrects the outcome that a replay method has claimed. differs reports that an event of the lost entry was not reproduced.
+func (r *restore) judge(t Taken, differs bool) Taken {
+	switch {
+	case t.Why != "":
+	case len(r.reservations) > 0:
+		t.Why = strings.Join(r.reservations, "; ")
+	case len(r.events) == 0:
+		t.Why = "its replay found nothing to take away: check that the restored settings are as strict"
+	case differs || !t.Applied:
+		t.Why = "a restore repeats only what takes access away, and the result differs"
+	}
+	t.Applied = t.Why == ""
+	return t
+}
+
+// doubtLists reports the allow lists of a wallet's rules that may have been others of the same name in the lost cluster.
+func (r *restore) doubtLists(rules *WalletRules, lost []Event, sparse bool) {
+	for _, name := range rules.allowLists() {
+		deleted := func(e Event) bool { return e.Subject == listSubject(name) && e.To == "deleted" }
+		if sparse || slices.ContainsFunc(lost, deleted) {
+			r.reservations = append(r.reservations, "address list "+name+" may have been replaced after the backup: check its addresses")
+		}
+	}
+}
+
+// effect is what an event has in common with the event of its replay.
+type effect struct {
+	action              Action
+	subject, to, member string
+	version             Version
+}
+
+func (e Event) effect() effect {
+	f := effect{action: e.Action, subject: e.Subject, to: e.To, version: e.Version}
+	if e.Action.On() == "group" {
+		f.member, _, _ = strings.Cut(e.Detail, " first_at=")
+	}
+	return f
+}
+
+// accountsFor reports whether an event needs no report of its own: the state has reached its feature level, the credential that it
+// revoked does not work here, its second factor is enrolled, or it is about a key or a version that is lost as a whole.
+func (s *State) accountsFor(e Event) bool {
+	if name, ofKey := cutKey(e.Subject); ofKey {
+		return s.KeyRecord(name).lacks(e.Version)
+	}
+	if e.Action == ActionOf(RaiseFeatureLevel{}) {
+		return e.From != levelName(s.FeatureLevel())
+	}
+	if e.Action == verifyFactor {
+		return s.Factors().Of(e.Actor).Counts()
+	}
+	return e.aboutCredential() && e.To == "revoked" && s.revocationOf(e) == nil
+}
+
+func (e Event) aboutCredential() bool {
+	return slices.Contains([]string{"certificate", "token", "passkey"}, e.Action.On()) && e.SubjectID != ""
+}
+
+// revocationOf returns the command that revokes the credential of an event, or nil if it is unknown or revoked already.
+func (s *State) revocationOf(e Event) Command {
+	if p, has := s.passkeys.Get(e.SubjectID); has {
+		return RevokePasskeys{Who: p.Holder.Who, ID: p.ID(), Reason: e.Reason}
+	}
+	if c := s.CertificateRecord(e.SubjectID); c != nil && c.RevokedAt == 0 {
+		return RevokeCertificates{Serial: c.Serial, Reason: e.Reason}
+	}
+	return nil
+}
+
+// repeatRevocations revokes every credential that the lost entry revoked. Its command may have reached them through a record that
+// the restored state lacks, such as a renewed certificate.
+func (r *restore) repeatRevocations(lost []Event, sparse bool) {
+	for _, e := range lost {
+		if !e.aboutCredential() || e.To != "revoked" {
+			continue
+		}
+		if c := r.state.revocationOf(e); c != nil {
+			r.try(c)
+		}
+		if !sparse || e.Action.On() != "certificate" || r.state.CertificateRecord(e.SubjectID) != nil {
+			continue
+		}
+		r.reservations = append(r.reservations, "no file shows what was revoked with this certificate, so its holder's passkeys are "+
+			"revoked: check their tokens (conclave token list)")
+		for _, p := range r.state.Passkeys().All() {
+			if who := p.Holder.Who.Actor(r.state.cluster.ID); strings.HasPrefix(e.Detail+" ", holderDetail(who.Role(), who.Name())+" ") {
+				r.try(RevokePasskeys{Who: p.Holder.Who, ID: p.ID(), Reason: e.Reason})
+			}
+		}
+	}
+}
