@@ -79,6 +79,8 @@ type Config struct {
 	Seal        seal.Mode
 	RestartFile string
 	SealBoot    seal.Boot
+	// InconsistentFile: see seal.Config.
+	InconsistentFile string
 	// Place is fsm.TakeGrace.Place; it may be empty.
 	Place string
 	// Backups says how this node's own backups are; nil: it makes none.
@@ -191,7 +193,8 @@ func New(cfg Config) (*Vault, error) {
 	cfg.Replica.OnPublish(v.eraser.published)
 	v.Seal = seal.New(seal.Config{
 		Control: v.Control, Token: cfg.Token, Guard: g, Mode: cfg.Seal, RestartFile: cfg.RestartFile, Boot: cfg.SealBoot, Sealed: v.budgets.giveBack,
-		Held: v.eraser.held, Erase: func(ctx context.Context, through uint64) (fsm.Erasure, error) {
+		InconsistentFile: cfg.InconsistentFile,
+		Held:             v.eraser.held, Erase: func(ctx context.Context, through uint64) (fsm.Erasure, error) {
 			done, err := cfg.Erase(ctx, through)
 			return done.Erasure, err
 		},

@@ -41,7 +41,8 @@ func RotationStep(r *vaultpb.Rotation) string {
 		return fmt.Sprintf("the former master is not yet erased on %s; a node that is down erases it when it returns",
 			strings.Join(r.GetReceiptsMissing(), ", "))
 	}
-	return "the former master is destroyed; each custodian should delete their old share: conclave ceremony forget --identity FILE"
+	return "the former master is destroyed; after a rehearsed restore, each custodian should delete their old share: " +
+		"conclave ceremony forget --identity FILE"
 }
 
 // RotationWarnings say how far a rotation of the master is, and what holds it up; nothing when none is under way.

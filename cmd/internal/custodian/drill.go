@@ -63,8 +63,14 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		share.Wipe()
 		dropped += len(h.Outdated(s.current()))
 	}
+	if dropped > 0 {
+		say.sayf("Keep a copy of the old shares until a restore of a later backup has been rehearsed (conclave restore --rehearse). " +
+			"A drill or a verified backup does not show that the new shares work together.")
+	}
 	if dropped > 0 && !sure {
-		question := fmt.Sprintf("Without the old shares, backups from before %s never open again. Nor do archived logs of nodes that had left by then, unless their log keys were saved.\nHas a later backup been saved and verified, and does nobody need an earlier one?",
+		question := fmt.Sprintf("Without the old shares, backups from before %s never open again. "+
+			"Nor do archived logs of nodes that had left by then, unless their log keys were saved.\n"+
+			"Has a restore of a later backup been rehearsed, and does nobody need an earlier one?",
 			s.master.GetDealtAt().AsTime().Format(time.RFC3339))
 		if err := o.ask(ctx, question); err != nil {
 			return 0, fmt.Errorf("%w; in scripts: --backups-replaced", err)

@@ -19,6 +19,8 @@ const (
 	HealthFile = "health.sock"
 	// RestartFile has the master of a node with seal: peers, under a key that no disk has.
 	RestartFile = "restart"
+	// InconsistentFile exists while the node knows that the custodians' shares do not fit together.
+	InconsistentFile = "inconsistent-shares.json"
 
 	// CertificateFile has what the node shows to clients, as PEM: its own certificate, and the links from former CAs to the present one.
 	// The state has it too, but a node that cannot reach the others begins with an old state.

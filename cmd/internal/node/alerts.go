@@ -51,6 +51,7 @@ func (n *node) facts() alert.Facts {
 		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(), Anchor: n.vault.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
 	f.RefusedLeader = n.cluster.Usurped() != nil
+	f.Shares = n.vault.Seal.SharesTrouble()
 	f.Summarised = n.usage.Summarised()
 	if hung := n.hung.Load(); hung != nil {
 		f.Hung = *hung

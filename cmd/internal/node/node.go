@@ -302,6 +302,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
 		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, datadir.RestartFile), SealBoot: n.boot, Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
+		InconsistentFile: filepath.Join(n.cfg.DataDir, datadir.InconsistentFile),
 	}
 	cfg.Erase, cfg.Erased = n.erase, n.erased
 	n.archiver, cfg.LogsTrouble = n.newArchiver(), n.logsTrouble

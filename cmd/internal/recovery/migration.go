@@ -160,7 +160,7 @@ func (m Migration) Finish(ctx context.Context, answerFiles []string) (done Migra
 // openMaster combines the shares. It also gives the inheritance the public key for backups, which the former release did not have.
 func (m *Migration) openMaster(q epoch.Request, t hsm.Token, answers []epoch.Answer) (*hsm.Master, error) {
 	in := &m.Inheritance
-	secret, err := q.Secret(t.Exchange(), in.Master, answers)
+	secret, _, err := q.Secret(t.Exchange(), in.Master, answers) // that release dealt with Feldman's commitments: no strays
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,8 @@ type Rehearsed struct {
 	Opened       int         `json:"versions_opened"`
 	Failed       []FailedKey `json:"failed"`
 	Seconds      float64     `json:"seconds"`
+	// Inconsistent is nil if every threshold of custodians can open the backup.
+	Inconsistent *InconsistentShares `json:"inconsistent,omitempty"`
 }
 
 // FailedKey is a key version that did not open.
@@ -101,6 +103,7 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 		done.Events++
 	}
 	err = r.tryKeys(ctx, state, master, &done)
+	done.Inconsistent = r.inconsistent
 	done.Seconds = time.Since(began).Seconds()
 	return done, err
 }
@@ -176,8 +179,11 @@ func (r *Restoration) wipe() error {
 	return nil
 }
 
-// Err returns an error of kind NotVerified unless every key opened.
+// Err returns an error of kind NotVerified unless every key opened and all shares fit.
 func (done Rehearsed) Err() error {
+	if done.Inconsistent != nil {
+		return kind.New(kind.NotVerified, done.Inconsistent.String(), nil)
+	}
 	if len(done.Failed) == 0 {
 		return nil
 	}

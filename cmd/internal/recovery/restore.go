@@ -49,6 +49,7 @@ type Restoration struct {
 	increment *backup.File  // nil: none
 
 	incrementPath string
+	inconsistent  *InconsistentShares // what combine has found
 }
 
 // Open checks a backup and the later logs, and opens the new node's token. The caller closes the result.
@@ -293,7 +294,7 @@ func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ce
 	if err != nil {
 		return nil, nil, err
 	}
-	secret, err := q.Secret(exchange, r.saved.Master, answers)
+	secret, err := r.combine(q, exchange, answers)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -446,6 +446,13 @@ groups:
           summary: "decryption-ended: data that was not re-encrypted can be decrypted only by exception."
           description: "Run conclave key dependants --ending-within 30d."
 
+      - alert: ConclaveSharesInconsistent
+        expr: conclave_alert{name="shares-inconsistent"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "shares-inconsistent: not every threshold of custodians can unseal the cluster or open its backups."
+          description: "Run conclave help inconsistent-shares."
+
       - alert: ConclaveRestartNeedsCustodians
         expr: conclave_alert{name="restart-needs-custodians"} == 1
         labels: {severity: warning}

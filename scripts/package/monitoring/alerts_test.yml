@@ -341,6 +341,7 @@ tests:
     input_series:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="shares-inconsistent"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="hsm-failing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="disk-slow"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
@@ -379,6 +380,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
+          - {labels: '{alertname="ConclaveSharesInconsistent"}', value: 1}
           - {labels: '{alertname="ConclaveHsmFailing"}', value: 1}
           - {labels: '{alertname="ConclaveDiskSlow"}', value: 1}
           - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}

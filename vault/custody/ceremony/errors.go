@@ -8,6 +8,8 @@ var (
 	ErrDeal = errors.New("ceremony: the deal is not acceptable")
 	// ErrShare: a share is malformed, or does not lie on the dealt polynomial. The text names its number.
 	ErrShare = errors.New("ceremony: the share does not verify")
+	// ErrInconsistent: each share is the one that was dealt, but they do not lie on one polynomial through the secret.
+	ErrInconsistent = errors.New("ceremony: the shares were dealt inconsistently")
 	// ErrTooFewShares: fewer different shares than the threshold.
 	ErrTooFewShares = errors.New("ceremony: too few shares")
 	// ErrDuplicateShare: one share was given twice.

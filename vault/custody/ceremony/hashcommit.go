@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cloudflare/circl/math/polynomial"
 	"github.com/cloudflare/circl/secretsharing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -85,6 +86,19 @@ func (h hashes) opens(secret Secret) bool {
 	return subtle.ConstantTimeCompare(commitSecret(secret), h.all[0]) == 1
 }
 
+func (h hashes) strays(p polynomial.LagrangePolynomial) (numbers []uint16) {
+	for number := uint16(1); h.has(number); number++ {
+		value := valueAt(p, number)
+		share := newShare(number, value)
+		if !h.verify(share, secretsharing.Share{}) {
+			numbers = append(numbers, number)
+		}
+		clear(value)
+		share.Wipe()
+	}
+	return numbers
+}
+
 func (h hashes) prove(s Share, message []byte) ([]byte, error) {
 	key, err := s.drillKey()
 	if err != nil {
@@ -99,7 +113,7 @@ func (h hashes) proves(proof, message []byte, number uint16) bool {
 }
 
 // DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete logarithms. Hashes do not show
-// that the shares lie on one polynomial, so it checks that here: every share must recover the secret together with its neighbours.
+// that the shares lie on one polynomial, so it checks that here.
 func DealPostQuantum(secret []byte, threshold, n int) ([]Share, [][]byte, error) {
 	shares, _, err := Deal(secret, threshold, n) // Feldman's commitments are dropped
 	if err != nil {
@@ -113,11 +127,9 @@ func DealPostQuantum(secret []byte, threshold, n int) ([]Share, [][]byte, error)
 		}
 		h.all = append(h.all, c)
 	}
-	for first := range n - threshold + 1 { // neighbouring windows share threshold points, the secret among them, so one polynomial has all
-		again, err := Combine(shares[first:first+threshold], h.all, threshold)
-		if again.Wipe(); err != nil {
-			return nil, nil, fmt.Errorf("%w: the shares do not recover the secret: %w", ErrDeal, err)
-		}
+	again, err := Combine(shares[:threshold], h.all, threshold)
+	if again.Wipe(); err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", ErrDeal, err)
 	}
 	return shares, h.all, nil
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/cloudflare/circl/group"
+	"github.com/cloudflare/circl/math/polynomial"
 	"github.com/cloudflare/circl/secretsharing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -223,6 +224,8 @@ type commitment interface {
 	verify(s Share, point secretsharing.Share) bool
 	// opens reports whether a secret is the deal's.
 	opens(Secret) bool
+	// strays lists the dealt shares that are not on a polynomial through verified shares.
+	strays(polynomial.LagrangePolynomial) []uint16
 	// prove and proves are the two sides of a drill.
 	prove(s Share, message []byte) ([]byte, error)
 	proves(proof, message []byte, number uint16) bool
@@ -247,6 +250,9 @@ func (f feldman) opens(secret Secret) bool {
 	s, ok := decodeScalar(secret)
 	return ok && curve.NewElement().MulGen(s).IsEqual(f[0])
 }
+
+// strays finds none: the commitments define one polynomial, and a share verifies only if it lies on it.
+func (feldman) strays(polynomial.LagrangePolynomial) []uint16 { return nil }
 
 // Verify tells whether the share is one of the deal that the commitments belong to.
 func (s Share) Verify(commitments [][]byte, threshold int) error {
@@ -273,32 +279,6 @@ func (s Share) verify(deal commitment) (secretsharing.Share, error) {
 		return secretsharing.Share{}, bad
 	}
 	return share, nil
-}
-
-// Combine recovers the secret from threshold or more different shares. Every share is verified first, so that a bad one is
-// named, and the result is checked against the commitment to the secret.
-func Combine(shares []Share, commitments [][]byte, threshold int) (Secret, error) {
-	deal, err := decodeDeal(commitments, threshold)
-	if err != nil {
-		return nil, err
-	}
-	verified, err := verifyAll(shares, deal)
-	if err != nil {
-		return nil, err
-	}
-	if len(verified) < threshold {
-		return nil, fmt.Errorf("%w: %d of the %d needed", ErrTooFewShares, len(verified), threshold)
-	}
-	scalar, err := secretsharing.Recover(uint(threshold-1), verified)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrShare, err)
-	}
-	secret, err := encodeSecret(scalar)
-	if err == nil && !deal.opens(secret) {
-		secret.Wipe()
-		return nil, fmt.Errorf("%w: the recovered secret does not match its commitment", ErrShare)
-	}
-	return secret, err
 }
 
 func verifyAll(shares []Share, deal commitment) ([]secretsharing.Share, error) {

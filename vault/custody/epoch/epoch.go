@@ -416,7 +416,8 @@ func (r Request) Enough(answers []Answer) error {
 }
 
 // Secret recovers the master secret from the shares in answers, with the node's key (ceremony.Exchange). The caller wipes it.
-func (r Request) Secret(key ecdh.KeyExchanger, m fsm.Master, answers []Answer) (ceremony.Secret, error) {
+// The results are those of ceremony.Recover.
+func (r Request) Secret(key ecdh.KeyExchanger, m fsm.Master, answers []Answer) (ceremony.Secret, *ceremony.Inconsistency, error) {
 	var shares []ceremony.Share
 	defer func() {
 		for _, s := range shares {
@@ -431,7 +432,7 @@ func (r Request) Secret(key ecdh.KeyExchanger, m fsm.Master, answers []Answer) (
 		seen[a.Custodian] = true
 		text, err := ceremony.OpenAtNode(key, r.info(a.Custodian), a.Share)
 		if err != nil {
-			return nil, fmt.Errorf("%w: the share of %s does not open here: %w", ErrAnswer, a.Custodian, err)
+			return nil, nil, fmt.Errorf("%w: the share of %s does not open here: %w", ErrAnswer, a.Custodian, err)
 		}
 		share, err := ceremony.DecodeShare(text)
 		clear(text)
@@ -440,8 +441,8 @@ func (r Request) Secret(key ecdh.KeyExchanger, m fsm.Master, answers []Answer) (
 			err = share.Verify(m.Commitments, int(m.Threshold))
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: the share of %s: %w", ErrAnswer, a.Custodian, err)
+			return nil, nil, fmt.Errorf("%w: the share of %s: %w", ErrAnswer, a.Custodian, err)
 		}
 	}
-	return ceremony.Combine(shares, m.Commitments, int(m.Threshold))
+	return ceremony.Recover(shares, m.Commitments, int(m.Threshold))
 }

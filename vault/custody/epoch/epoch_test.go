@@ -114,13 +114,13 @@ func TestCustodiansSignAndGiveTheirShares(t *testing.T) {
 		if !restored {
 			continue
 		}
-		secret, err := r.Secret(c.machine, c.master, answers)
+		secret, _, err := r.Secret(c.machine, c.master, answers)
 		if err != nil || !bytes.Equal(secret, c.secret) {
 			t.Errorf("the shares lead to another secret: %v", err)
 		}
 		other := c.request(true)
 		other.Begin.Base++
-		if _, err := other.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
+		if _, _, err := other.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
 			t.Errorf("shares for another request open: %v", err)
 		}
 	}
@@ -146,7 +146,7 @@ func TestARehearsalBeginsNothing(t *testing.T) {
 	if err := rehearsal.Enough([]epoch.Answer{answers[0], answers[0]}); !errors.Is(err, epoch.ErrTooFew) {
 		t.Errorf("one custodian is enough: %v", err)
 	}
-	if secret, err := rehearsal.Secret(c.machine, c.master, answers); err != nil || !bytes.Equal(secret, c.secret) {
+	if secret, _, err := rehearsal.Secret(c.machine, c.master, answers); err != nil || !bytes.Equal(secret, c.secret) {
 		t.Errorf("the backup does not open: %v", err)
 	}
 	for what, r := range map[string]epoch.Request{"the same request": rehearsal, "one in earnest": earnest} {
@@ -154,7 +154,7 @@ func TestARehearsalBeginsNothing(t *testing.T) {
 			t.Errorf("an epoch begins with %s: %v", what, err)
 		}
 	}
-	if _, err := earnest.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
+	if _, _, err := earnest.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
 		t.Errorf("the shares open in earnest: %v", err)
 	}
 }

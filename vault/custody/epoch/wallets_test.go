@@ -24,13 +24,13 @@ func TestSharesForWalletsOpenOnlyForThoseWallets(t *testing.T) {
 		c.must(err)
 		answers = append(answers, a)
 	}
-	_, err := r.Secret(c.machine, c.master, answers)
+	_, _, err := r.Secret(c.machine, c.master, answers)
 	c.must(err)
 	if _, err := r.Signed(answers); !errors.Is(err, epoch.ErrAnswer) {
 		t.Errorf("an epoch begins: %v", err)
 	}
 	for _, r.Wallets = range [][]fsm.KeyName{nil, {"treasury/cold"}, {"treasury/hot", "treasury/cold"}} {
-		if _, err := r.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
+		if _, _, err := r.Secret(c.machine, c.master, answers); !errors.Is(err, epoch.ErrAnswer) {
 			t.Errorf("the shares open for %q: %v", r.Wallets, err)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -106,7 +105,7 @@ func (k *dealer) keepShare(id fsm.CeremonyID, who fsm.CustodianName, share cerem
 func (k *dealer) presentSecret(m fsm.Master, d *dealing) (ceremony.Secret, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return ceremony.Combine(slices.Collect(maps.Values(d.shares)), m.Commitments, int(m.Threshold))
+	return k.deals.combine(d.shares, m)
 }
 
 // Drill checks a custodian's proof that he has his share, and has the log note it. A sealed node does that as well.

@@ -27,6 +27,7 @@ const DefaultCeremony = time.Hour
 // dealer is this node where it deals shares: in a genesis, for other custodians, or of a new master.
 type dealer struct {
 	plane      *control.Plane
+	deals      *dealCheck
 	token      hsm.Token
 	mode       Mode
 	log        *slog.Logger
@@ -256,7 +257,8 @@ func (k *dealer) followDealing(s *fsm.State) {
 	for _, c := range s.Ceremonies().Dealing(k.plane.Node) {
 		switch d := k.dealt(c); {
 		case d == nil:
-			k.plane.Once(&k.publishing, func(ctx context.Context) { k.abandon(ctx, c.ID) })
+			reason := "the dealing node " + string(k.plane.Node) + " lost its part"
+			k.plane.Once(&k.publishing, func(ctx context.Context) { k.abandon(ctx, c.ID, reason) })
 		case c.Phase == fsm.PhaseDeal:
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publish(ctx, s, c, d) })
 		case len(introduced(c)) > 0:
@@ -296,8 +298,8 @@ func (k *dealer) forgetDealing(s *fsm.State) {
 	}
 }
 
-func (k *dealer) abandon(ctx context.Context, id fsm.CeremonyID) {
-	_, err := k.plane.Report(ctx, fsm.AbortCeremony{Ceremony: id, Reason: "the dealing node " + string(k.plane.Node) + " lost its part"})
+func (k *dealer) abandon(ctx context.Context, id fsm.CeremonyID, reason string) {
+	_, err := k.plane.Report(ctx, fsm.AbortCeremony{Ceremony: id, Reason: reason})
 	if err != nil && ctx.Err() == nil {
 		k.log.Warn("a failed ceremony is not aborted yet", "ceremony", id, "err", err)
 	}
@@ -311,6 +313,11 @@ func (k *dealer) publish(ctx context.Context, s *fsm.State, c fsm.Ceremony, d *d
 		if deal, err = k.deal(s, c, d); err == nil {
 			d.deal = &deal
 		}
+	}
+	if errors.Is(err, ceremony.ErrInconsistent) { // the ceremony takes no further shares, so it would wait until it expires
+		k.abandon(ctx, c.ID, "the shares were dealt inconsistently, and those given do not recover the master key; "+
+			"other custodians must go first, see: conclave help inconsistent-shares")
+		return
 	}
 	if err == nil {
 		_, err = k.plane.Report(ctx, fsm.PublishDeal{Ceremony: c.ID, Boot: k.plane.Boot, Deal: *d.deal})

@@ -16,11 +16,7 @@ import (
 
 // unsealWith recovers the secret, checks the keys against what was recorded when it was dealt, and opens the master.
 func (k *Keeper) unsealWith(ctx context.Context, s *fsm.State, m fsm.Master, id fsm.CeremonyID) error {
-	var shares []ceremony.Share
-	for _, share := range k.gathering.shares {
-		shares = append(shares, share)
-	}
-	secret, err := ceremony.Combine(shares, m.Commitments, int(m.Threshold))
+	secret, err := k.deals.combine(k.gathering.shares, m)
 	if err != nil {
 		return fmt.Errorf("recovering the master: %w", err)
 	}

@@ -27,6 +27,8 @@ type Config struct {
 	Mode        Mode
 	RestartFile string
 	Boot        Boot // its ID is Control.Boot; needed for Peers only
+	// InconsistentFile keeps the finding of inconsistent shares over a restart. Empty: it is kept in memory only.
+	InconsistentFile string
 	// Erase returns when nothing on this node's disk opens a state from before an index.
 	Erase func(ctx context.Context, through uint64) (fsm.Erasure, error)
 	// Sealed is called in the background when this node obeys a seal order.
@@ -53,6 +55,7 @@ type Keeper struct {
 	hybridKey atomic.Pointer[fsm.HybridKey] // nil until the token has given it
 
 	cards    mailbox
+	deals    *dealCheck
 	dealer   dealer
 	rotation rotation
 	restarts restarts
@@ -66,7 +69,8 @@ type Keeper struct {
 func New(cfg Config) *Keeper {
 	cfg.Mode = cmp.Or(cfg.Mode, Ceremony)
 	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, unsealing: semaphore.NewWeighted(1)}
-	k.dealer = dealer{plane: k.plane, token: cfg.Token, mode: cfg.Mode, log: k.log, dealing: map[fsm.CeremonyID]*dealing{}}
+	k.deals = loadDealCheck(k.plane, cfg.InconsistentFile)
+	k.dealer = dealer{plane: k.plane, deals: k.deals, token: cfg.Token, mode: cfg.Mode, log: k.log, dealing: map[fsm.CeremonyID]*dealing{}}
 	k.rotation.k, k.restarts.k, k.escrow.k = k, k, k
 	k.restarts.look, k.escrow.keys = make(chan struct{}, 1), map[fsm.NodeID]*kept{}
 	control.Handle(k.plane, kindConsent, k.dealer.receiveConsent)
@@ -98,6 +102,7 @@ func (k *Keeper) React(s *fsm.State) {
 	k.NoticeLoss()
 	k.dealer.followDealing(s)
 	k.forgetShares()
+	k.deals.dropSuperseded()
 	k.reportGeneration(s)
 	k.reportHybridKey(s)
 	k.rotation.react(s)

@@ -74,8 +74,11 @@ func (k *Keeper) SubmitShare(ctx context.Context, c policy.Principal, id fsm.Cer
 		return nil, err
 	}
 	var first ShareVerdict
+	var inconsistent error // this node has kept the share, so the others need it too
 	if d.has(k.plane.Node) && mayReceive(s, roster, k.plane.Node) == nil {
-		if first, err = k.receiveShare(ctx, d); err != nil {
+		if first, err = k.receiveShare(ctx, d); errors.Is(err, ceremony.ErrInconsistent) {
+			inconsistent = err
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -89,6 +92,9 @@ func (k *Keeper) SubmitShare(ctx context.Context, c policy.Principal, id fsm.Cer
 		wg.Go(func() { verdicts[i] = k.relay(ctx, s, m, roster, part.Node, d) })
 	}
 	wg.Wait()
+	if inconsistent != nil {
+		return nil, inconsistent
+	}
 	k.AwaitAuthority(ctx, k.plane.Patience(firstAuthorityWait, 4))
 	return verdicts, nil
 }
@@ -310,7 +316,9 @@ func (k *Keeper) gather(ctx context.Context, s *fsm.State, m fsm.Master, d deliv
 	if have < int(m.Threshold) {
 		return have, nil
 	}
-	if err := k.unsealWith(ctx, s, m, d.Ceremony); err != nil {
+	if err := k.unsealWith(ctx, s, m, d.Ceremony); errors.Is(err, ceremony.ErrInconsistent) {
+		return int(m.Threshold) - 1, err // all shares stay: they open nothing, and any of them may fit the next one
+	} else if err != nil {
 		// The others were told that their part is done, so their shares stay. This one comes again: too few wait here to open the master.
 		share.Wipe()
 		delete(k.gathering.shares, d.Custodian)

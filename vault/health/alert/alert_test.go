@@ -152,6 +152,7 @@ func TestEachRule(t *testing.T) {
 		"+restriction-unheard":      func(f *alert.Facts) { f.MayDecrypt = 1 },
 		"+link-impaired":            func(f *alert.Facts) { f.Impaired = []string{"n2"} },
 		"+dns-failing":              func(f *alert.Facts) { f.Unresolved = []string{"n2.example.com"} },
+		"+shares-inconsistent":      func(f *alert.Facts) { f.Shares = "share 3 does not fit" },
 		"+module-hung":              func(f *alert.Facts) { f.Hung = "a call has not returned" },
 		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
 		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },

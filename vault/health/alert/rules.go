@@ -37,6 +37,8 @@ type Facts struct {
 	Receivers                     int      // that are behind
 	// RefusedLeader reports that a member was elected without entries that this node knows to be committed.
 	RefusedLeader bool
+	// Shares describes the inconsistency that the node found when it combined the current shares.
+	Shares string
 	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
 	Hung string
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
@@ -289,6 +291,9 @@ var Rules = []Rule{
 		Why: "the master key protects every key in the cluster and in its backups", Next: "conclave help rotate-master",
 		read: func(f *Facts) { f.Exposed = f.State.Ceremonies().Exposure() != "" },
 		what: func(f Facts) string { return when(f.Exposed, "the master key is exposed; conclave status says how") }},
+	{Name: "shares-inconsistent", Severity: Critical, Needs: custodial,
+		Why: "not every threshold of custodians can unseal the cluster or open its backups", Next: "conclave help inconsistent-shares",
+		what: func(f Facts) string { return f.Shares }},
 	{Name: "node-no-lease", Severity: Critical, hold: 2 * time.Minute,
 		Why: "it cannot use keys", Next: "conclave status",
 		what: func(f Facts) string {

@@ -120,5 +120,6 @@ func retired(r *vaultpb.Rotation) string {
 	if note := advice.FirstPostQuantum(r); note != "" {
 		text += "\n" + note + "\n"
 	}
-	return text + "\nNext, each custodian drops the old share: conclave ceremony forget --identity FILE\n"
+	return text + "\nNext, rehearse a restore of the new backup (conclave help rotate-master).\n" +
+		"Then each custodian drops the old share: conclave ceremony forget --identity FILE\n"
 }

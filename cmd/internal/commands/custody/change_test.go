@@ -153,6 +153,11 @@ func TestOldSharesAreKeptUntilSomebodySaysSo(t *testing.T) {
 			t.Errorf("%d shares are left, want %d: %v", has, left, err)
 		}
 	}
+	e.stderr.Reset()
+	e.must("ceremony", "forget", "--identity", p.paths["bob"], "--backups-replaced")
+	if !strings.Contains(e.stderr.String(), "--rehearse") || !strings.Contains(strings.Join(e.asked, " "), "rehearsed") {
+		t.Errorf("no reminder of a rehearsal in %q, or in %q", &e.stderr, e.asked)
+	}
 	e.must("ceremony", "drill", "--identity", p.paths["alice"])
 	if m, _ := c.state().Master(); !slices.ContainsFunc(m.Drills, func(d fsm.Drill) bool { return d.Custodian == "alice" }) {
 		t.Errorf("drills: %v", m.Drills)

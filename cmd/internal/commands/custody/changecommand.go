@@ -117,6 +117,7 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	if out := custodian.SharesOutside(d.Chain, c.Roster); out != "" {
 		text += "Warning: " + out + "\n\n"
 	}
-	return text + whatYouHold(files, "an administrator saves a backup. Once that is done, delete your old share, if you had one:\n\n"+
+	return text + whatYouHold(files, "an administrator saves a backup, and you rehearse a restore of it together "+
+		"(conclave help custodians). Only if that succeeds, delete your old share, if you had one:\n\n"+
 		"  conclave ceremony forget --identity "+strings.Join(files, " --identity "))
 }

@@ -64,7 +64,8 @@ func forgetCommand(env Env) *cobra.Command {
 		Long: "After change-custodians or rotate-master, your identity file keeps the old share as well as the new one, because older " +
 			"backups open only with old shares.\n\n" +
 			"While enough old shares exist, those backups can be opened, including keys that have since been destroyed. Each old share that is " +
-			"kept could also be combined with the share of a former custodian. Delete your old shares once a newer backup has been verified.",
+			"kept could also be combined with the share of a former custodian. " +
+			"Delete your old shares once a restore of a newer backup has been rehearsed, which checks all the new shares.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(f.files) == 0 {

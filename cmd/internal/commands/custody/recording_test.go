@@ -372,7 +372,7 @@ func (w *watched) answerRequest(rehearsal bool) {
 		w.record(recoveryFiles, request, file)
 		answers = append(answers, checked(epoch.ParseAnswer(file)))
 	}
-	_, err := w.request.Secret(checked(ceremony.Exchange(token, m.PostQuantum())), m, answers)
+	_, _, err := w.request.Secret(checked(ceremony.Exchange(token, m.PostQuantum())), m, answers)
 	w.must(err)
 }
 

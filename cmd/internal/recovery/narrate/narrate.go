@@ -71,6 +71,8 @@ func To(w io.Writer) recovery.Progress {
 			recounted(w, fsm.Recounted(e))
 		case recovery.Unusable:
 			unusable(w, e)
+		case recovery.InconsistentShares:
+			say(w, "CRITICAL: %s", e)
 		case recovery.KeysTried:
 			say(w, "%d of %d keys", e.Done, e.All)
 		case recovery.DeviceKeepsKeys:

@@ -1,0 +1,123 @@
+package seal
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
+)
+
+// dealCheck is where a node combines shares. It keeps the finding of an inconsistent deal in a file, because a node
+// that restarts without custodians cannot repeat the check.
+type dealCheck struct {
+	plane *control.Plane
+	file  string
+	log   *slog.Logger
+
+	recording sync.Mutex
+	dropping  atomic.Bool
+	found     atomic.Pointer[inconsistentDeal]
+}
+
+// inconsistentDeal is the content of that file.
+type inconsistentDeal struct {
+	Commitments string `json:"commitments_sha256"`
+	Index       uint64 `json:"index"` // the last entry that the node had applied
+	ceremony.Inconsistency
+}
+
+func commitmentsHash(m fsm.Master) string {
+	return fmt.Sprintf("%x", sha256.Sum256(slices.Concat(m.Commitments...)))
+}
+
+func loadDealCheck(plane *control.Plane, file string) *dealCheck {
+	c := &dealCheck{plane: plane, file: file, log: plane.Logger}
+	var found inconsistentDeal
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, &found)
+	}
+	if err == nil {
+		c.found.Store(&found)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		c.log.Error("a finding of inconsistent shares cannot be read; rehearse a restore to check the shares", "err", err)
+	}
+	return c
+}
+
+// combine recovers the secret of m, which the caller wipes.
+func (c *dealCheck) combine(shares map[fsm.CustodianName]ceremony.Share, m fsm.Master) (ceremony.Secret, error) {
+	secret, found, err := ceremony.Recover(slices.Collect(maps.Values(shares)), m.Commitments, int(m.Threshold))
+	if found != nil {
+		c.record(inconsistentDeal{commitmentsHash(m), c.plane.Applied(), *found})
+	}
+	if errors.Is(err, ceremony.ErrInconsistent) {
+		err = fmt.Errorf("%w: %w", control.ErrShare, err)
+	}
+	return secret, err
+}
+
+// record does not fail, because a full disk must not block an unseal.
+func (c *dealCheck) record(found inconsistentDeal) {
+	c.recording.Lock()
+	defer c.recording.Unlock()
+	if known := c.found.Load(); known != nil && known.Commitments == found.Commitments && len(found.Strays) == 0 {
+		found = *known // it may name the shares
+	}
+	c.found.Store(&found)
+	roster, _ := c.plane.State().Roster()
+	c.log.Error("the shares were dealt inconsistently; see: conclave help inconsistent-shares", "err", found.Describe(roster.Custodians))
+	text, err := json.Marshal(found)
+	if err == nil && c.file != "" {
+		err = wholefile.Replace(c.file, text)
+	}
+	if err != nil {
+		c.log.Error("the finding of inconsistent shares is not saved, so a restart will clear its alert", "err", err)
+	}
+}
+
+// SharesTrouble describes the inconsistency that this node has found in the current shares, or returns "".
+func (k *Keeper) SharesTrouble() string {
+	if found := k.deals.found.Load(); found != nil && !k.deals.superseded(found) {
+		return found.Describe(nil)
+	}
+	return ""
+}
+
+// superseded reports whether new shares have been dealt. After a start, the state may still be older than the finding.
+func (c *dealCheck) superseded(found *inconsistentDeal) bool {
+	s := c.plane.State()
+	m, _ := s.Master()
+	return s.Applied() >= found.Index && commitmentsHash(m) != found.Commitments
+}
+
+// dropSuperseded removes such a finding in the background, so that the next start does not raise it again.
+func (c *dealCheck) dropSuperseded() {
+	found := c.found.Load()
+	if found == nil || !c.superseded(found) {
+		return
+	}
+	c.plane.Once(&c.dropping, func(context.Context) {
+		c.recording.Lock()
+		defer c.recording.Unlock()
+		if !c.found.CompareAndSwap(found, nil) {
+			return
+		}
+		if err := os.Remove(c.file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			c.log.Warn("an outdated finding of inconsistent shares is not removed", "err", err)
+		}
+	})
+}
