@@ -199,6 +199,8 @@ part_full() {
 
 part e2e-devices "real clusters on PKCS #11 devices" package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices' \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
+part e2e-boundary "traces of PKCS #11 calls show when the master key crosses a host" package=cmd/e2e pages=devices \
+  covers='hsm/pkcs11/ vault/custody/seal/ transport/advice/boundary' tests=TestWhenTheMasterCrossesTheHost
 part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" package=cmd/e2e \
   files='hsm/pkcs11/(patience|supervise)\.go cmd/internal/node/hung\.go vault/custody/seal/exit\.go' tests=TestAHungModuleEndsItsNode
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" package=cmd/e2e \

@@ -25,6 +25,15 @@ func RaisableTo(s *vaultpb.StatusReply) uint32 {
 // Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble:
 // a cluster that stays at its level to allow a rollback is healthy.
 func Notices(s *vaultpb.StatusReply) []string {
+	all := LevelNotices(s)
+	if gaps := BoundaryGaps(s.GetNodes()); gaps != "" { // as a warning, a released default would set off existing monitors
+		all = append(all, gaps+"; "+BoundaryRemedy)
+	}
+	return all
+}
+
+// LevelNotices are the notices about the feature level.
+func LevelNotices(s *vaultpb.StatusReply) []string {
 	next := RaisableTo(s)
 	if s.GetWallets() > 0 && s.GetFeatureLevel() < fsm.WayOutLevel {
 		step := "now, which ends the rollback: conclave level raise"

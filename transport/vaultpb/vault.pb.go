@@ -29205,6 +29205,7 @@ type SealMode struct {
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Mode          string                 `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`           // peers, ceremony or persistent
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"` // ECDSA, ASN.1, with the node's identity key, over the nonce, the cluster and all of the above
+	Hsm           string                 `protobuf:"bytes,4,opt,name=hsm,proto3" json:"hsm,omitempty"`             // the model of its token, from the state of the node that was called; not signed, and empty up to release 0.4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -29258,6 +29259,13 @@ func (x *SealMode) GetSignature() []byte {
 		return x.Signature
 	}
 	return nil
+}
+
+func (x *SealMode) GetHsm() string {
+	if x != nil {
+		return x.Hsm
+	}
+	return ""
 }
 
 // NodeView is the membership that a node sees after catching up with the leader's latest index.
@@ -32220,11 +32228,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05views\x18\x01 \x03(\v2\x1b.conclave.vault.v1.NodeViewR\x05views\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12:\n" +
 	"\n" +
-	"seal_modes\x18\x03 \x03(\v2\x1b.conclave.vault.v1.SealModeR\tsealModes\"P\n" +
+	"seal_modes\x18\x03 \x03(\v2\x1b.conclave.vault.v1.SealModeR\tsealModes\"b\n" +
 	"\bSealMode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\fR\tsignature\"\xb9\x01\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\x12\x10\n" +
+	"\x03hsm\x18\x04 \x01(\tR\x03hsm\"\xb9\x01\n" +
 	"\bNodeView\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x16\n" +

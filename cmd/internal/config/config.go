@@ -57,8 +57,8 @@ type Config struct {
 	// HSM selects the node's HSM token and the source of its PIN.
 	HSM HSM `yaml:"hsm"`
 	// Seal says who unseals the node after a restart: another unsealed node (peers, the default), the custodians (ceremony), or nobody,
-	// because the master key stays on the token (persistent). With persistent, anyone who steals the machine with its token and PIN has the
-	// master key.
+	// because the master key stays on the token (persistent). With persistent, anyone who steals the machine with its token and PIN can
+	// use every key. With peers, an attacker who controls the node can copy every key, even if the node has a PKCS #11 device.
 	Seal string `yaml:"seal"`
 	// Peers maps node names to cluster addresses. It is needed only for nodes that moved while the whole cluster was down.
 	Peers map[string]string `yaml:"peers"`

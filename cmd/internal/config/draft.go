@@ -17,6 +17,8 @@ type Draft struct {
 	APINames                    []string
 	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.
 	Module, Token string
+	// Seal is the seal mode. If it is empty, the file leaves the default.
+	Seal string
 }
 
 //go:embed draft.yaml.tmpl

@@ -140,7 +140,8 @@ func (f rosterFlow) agree(ctx context.Context, admitted []fsm.RosterNode) (*vaul
 		about += fmt.Sprintf("  A node restarts without custodians within: %s (until now: %s)\n\n", RestartLimit(within),
 			RestartLimit(f.former.RestartWithin()))
 	}
-	if warning := f.modes.warning(admitted); warning != "" && len(f.o.Keys) > 0 { // no question will show it
+	warning := f.modes.warning(admitted) + f.modes.boundaryWarning(f.next.Nodes)
+	if warning != "" && len(f.o.Keys) > 0 { // no question will show it
 		f.say.lines(strings.TrimSpace(warning))
 	} else if warning != "" {
 		about += warning + "\n"

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -51,6 +52,21 @@ func (m sealModes) describe(nodes []fsm.RosterNode) string {
 	}), ", ")
 }
 
+// boundaryWarning is a line that names the nodes of a roster that remove the boundary of its devices; empty if none does.
+func (m sealModes) boundaryWarning(nodes []fsm.RosterNode) string {
+	models := map[string]string{}
+	for _, s := range m.stated {
+		models[s.GetNode()] = s.GetHsm()
+	}
+	gaps := advice.BoundaryGaps(each(nodes, func(n fsm.RosterNode) *vaultpb.NodeStatus {
+		return &vaultpb.NodeStatus{Id: string(n.ID), Seal: m.of(n), Hsm: models[string(n.ID)]}
+	}))
+	if gaps == "" {
+		return ""
+	}
+	return "  Warning: " + gaps + ".\n"
+}
+
 // warning is a line for a question about nodes that are to get the master key; empty if none of them stores it.
 func (m sealModes) warning(nodes []fsm.RosterNode) string {
 	if storing := m.named(nodes, persistent); storing != "" {
@@ -63,12 +79,15 @@ func (m sealModes) warning(nodes []fsm.RosterNode) string {
 // It asks only on request, because a script can have a terminal too, and would wait for ever.
 func (t talk) acceptSealModes(ctx context.Context, modes sealModes, nodes []fsm.RosterNode) error {
 	t.say.sayf("seal mode: %s", modes.describe(nodes))
+	if warning := modes.boundaryWarning(nodes); warning != "" {
+		t.say.sayf("%s", strings.TrimSpace(warning))
+	}
 	storing := modes.named(nodes, persistent)
 	if storing == "" {
 		return nil
 	}
 	t.say.sayf("Warning: seal: persistent stores the master key on %s. Such a node needs no custodians after a restart, and anyone who "+
-		"has its token and PIN has the master key.", storing)
+		"has its token and PIN can use every key.", storing)
 	if !t.o.ConfirmPersistent {
 		return nil
 	}

@@ -18,11 +18,13 @@
 //	OAEP_SHA256          keys are wrapped and unwrapped by RSA-OAEP only with SHA-256, not with REAL's SHA-1
 //	NO_OAEP              keys are not wrapped or unwrapped by RSA-OAEP
 //	OBJECTS=24           there is room for this many session objects in the process
+//	TRACE="file"         every CKA_VALUE of 32 bytes in a template is appended to this file, as a line of hex
 //
 // Built by tests: cc -shared -fPIC -DREAL='"..."' -DKEY_WRAP=0x210B -DNO_PLAIN_SECRETS -o manners.so manners.c -ldl
 #include <dlfcn.h>
 #include <pthread.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <string.h>
 
 #ifndef KEY_WRAP
@@ -69,11 +71,24 @@ static word translated(word type) {
 	return type == KEY_WRAP ? RealKeyWrap : type == RealKeyWrap ? 0 : type;
 }
 
+static void trace(const attribute *a) {
+	(void)a;
+#ifdef TRACE
+	enum { CKA_VALUE = 0x11 };
+	FILE *f = a->type == CKA_VALUE && a->length == 32 ? fopen(TRACE, "a") : NULL;
+	if (f == NULL) return;
+	for (word i = 0; i < a->length; i++) fprintf(f, "%02x", ((unsigned char *)a->value)[i]);
+	fputc('\n', f);
+	fclose(f); // the line is written at once, so threads do not mix theirs
+#endif
+}
+
 // translate copies a template, with the mechanisms that a key is allowed as REAL has them.
 static word translate(const attribute *in, word count, attribute *out, word *allowed) {
 	if (count > most) return CKR_GENERAL_ERROR;
 	for (word i = 0; i < count; i++) {
 		if (in[i].type == UNKNOWN_ATTRIBUTE) return CKR_ATTRIBUTE_TYPE_INVALID;
+		trace(&in[i]);
 		out[i] = in[i];
 		if (in[i].type != CKA_ALLOWED_MECHANISMS) continue;
 		if (in[i].length > most * sizeof *allowed) return CKR_GENERAL_ERROR;

@@ -33,6 +33,8 @@ type SignedView struct {
 	ModeSignature []byte `cbor:"mode_signature,omitempty"`
 	// Enrolled: the node is in the roster. Of other nodes only the mode counts, for custodians who are about to admit them.
 	Enrolled bool `cbor:"-"`
+	// HSM is the model of the node's token. It comes from the state of the node that collects the views.
+	HSM string `cbor:"-"`
 }
 
 // Views asks every member that may hold a share for its signed view. The caller need not trust this node, and checks the signatures.
@@ -53,7 +55,7 @@ func (k *Keeper) Views(ctx context.Context, c policy.Principal, nonce []byte) (v
 		if err != nil {
 			v = SignedView{View: fsm.View{Node: n.ID}, Error: err.Error()}
 		}
-		v.Enrolled = control.Enrolled(s, roster, n.ID)
+		v.Enrolled, v.HSM = control.Enrolled(s, roster, n.ID), n.Device.HSM
 		return &v
 	})
 	for _, v := range answers {

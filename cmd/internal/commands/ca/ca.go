@@ -268,6 +268,7 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 	if err != nil {
 		return err
 	}
+	e.WarnOfBoundary(ctx, c, n.key.GetClass())
 	if n.inherit(e, had); had.GetVersion() == primary && !n.again {
 		return kind.New(kind.AlreadyExists, name+" already has a certificate",
 			map[string]string{kind.MetaTry: "conclave key rotate " + name + ", for a new key; or --again, for the same one"})

@@ -76,7 +76,7 @@ Every node must respond and support the level. This cannot be undone: an older r
 			}
 			// A cluster that skipped a release is more than one level behind. Each raise ends the rollback to another release.
 			status.FeatureLevel = reply.GetFeatureLevel()
-			for _, notice := range advice.Notices(status) {
+			for _, notice := range advice.LevelNotices(status) {
 				e.Say("%s", notice)
 			}
 			return e.Print(reply)

@@ -313,6 +313,8 @@ func (a *audit) hardware() {
 		return nil
 	})
 	a.finds(f, "node-hardware", Met, ": 3")
+	f.status.GetNodes()[1].Hsm, f.status.GetNodes()[1].Seal = "Luna", "peers"
+	a.finds(f, "node-hardware", Met, "n2 (seal: peers)")
 	a.finds(f, "datacenters", Met, ": 3")
 	a.finds(f, "log-agreed", NotMet, "node n2")
 	f.status.GetNodes()[0].Standing, f.status.GetNodes()[1].Standing = "sealed", "sealed"

@@ -206,10 +206,18 @@ func (f *facts) answering(t *tally) (nodes []*vaultpb.NodeStatus) {
 
 func nodeHardware(f *facts, _ arguments, t *tally) {
 	f.answering(t) // of a silent node the cluster knows only what it once had
+	f.noteBoundary(t)
 	for _, n := range f.nodes.read(t) {
 		if !n.GetHardwareSafe() && n.GetStanding() != "witness" {
 			t.problem("node %s: %s", n.GetId(), n.GetHsm())
 		}
+	}
+}
+
+// noteBoundary adds to the evidence. The verdict stays, because the checks claim only that the devices are hardware.
+func (f *facts) noteBoundary(t *tally) {
+	if gaps := advice.BoundaryGaps(f.status.GetNodes()); t.seen != "" && gaps != "" {
+		t.seen += "; " + gaps
 	}
 }
 

@@ -124,6 +124,7 @@ func keyHardware(f *facts, _ arguments, t *tally) {
 			t.problem("%s version %d was made in software", k.GetName(), v.GetVersion())
 		}
 	}), secrets)
+	f.noteBoundary(t)
 }
 
 func keyConfined(f *facts, _ arguments, t *tally) {

@@ -83,11 +83,13 @@ func TestACustodianIsAskedAboutAStoredMasterOnlyOnRequest(t *testing.T) {
 
 func TestAdmissionAndRotationShowThatANodeStoresTheMaster(t *testing.T) {
 	c, p := withPersistent(t, false)
+	c.views = func(_ []byte, r *vaultpb.GetViewsReply) { r.SealModes[0].Hsm, r.SealModes[1].Hsm = "Luna", "Luna" }
+	const removesBoundary = "controls n3 (embedded token) can copy every key"
 	s := &screen{}
 	if _, err := custodian.Roster(within(t), c.api, p.holders, custodian.RosterChange{Admit: []string{"n3"}}, s.options(), nil); err != nil {
 		t.Fatal(err)
 	}
-	s.shows(t, storesOnN3)
+	s.shows(t, storesOnN3, removesBoundary)
 
 	s = &screen{answer: errors.New("no")}
 	dial := func(h *custodian.Holder) (vaultpb.CeremoniesClient, error) { return c.as(t, h), nil }
@@ -95,7 +97,7 @@ func TestAdmissionAndRotationShowThatANodeStoresTheMaster(t *testing.T) {
 	if _, err := custodian.ChangeShares(within(t), dial, p.holders, rotation, s.options(), nil); !errors.Is(err, s.answer) {
 		t.Fatal(err)
 	}
-	s.shows(t, storesOnN3)
+	s.shows(t, storesOnN3, removesBoundary)
 }
 
 // TestAShareOpensOnlyUnderTheModeThatWasShown: n3 stated peers, and was restarted with persistent before the share arrived.

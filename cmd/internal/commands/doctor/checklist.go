@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -15,7 +16,7 @@ import (
 // checklist has the items of the security model's checklist that no single node can judge.
 func checklist(s *vaultpb.StatusReply) []Result {
 	holders := slices.DeleteFunc(slices.Clone(s.GetNodes()), witness)
-	return []Result{weakestNode(holders), sealModes(holders), masterKey(s)}
+	return []Result{weakestNode(holders), sealModes(holders), masterKey(s), deviceBoundary(holders)}
 }
 
 // describe lists the nodes by a property, as "peers: n1, n2; ceremony: n3", and counts its values. It leaves out nodes that report none.
@@ -58,6 +59,17 @@ func sealModes(nodes []*vaultpb.NodeStatus) Result {
 		}
 	}
 	return good(name, "%s", found)
+}
+
+func deviceBoundary(nodes []*vaultpb.NodeStatus) Result {
+	const name = "device boundary"
+	if !slices.ContainsFunc(nodes, advice.HasDevice) {
+		return absent(name, "no node keeps its keys in a device")
+	}
+	if gaps := advice.BoundaryGaps(nodes); gaps != "" { // a warning would make --strict fail for a released default
+		return Result{Name: name, Status: NotApplicable, Found: gaps, Advice: advice.BoundaryRemedy}
+	}
+	return good(name, "the master key passes through the nodes' processes only in ceremonies")
 }
 
 func masterKey(s *vaultpb.StatusReply) Result {

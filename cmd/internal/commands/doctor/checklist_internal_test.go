@@ -31,6 +31,13 @@ func TestTheClustersChecklist(t *testing.T) {
 	is(t, checklist(s)[2], Warn, "classical")
 	s.MasterPostQuantum = true
 	is(t, checklist(s)[2], OK, "post-quantum")
+
+	n1.Hsm, n2.Hsm = "Luna", "Luna"
+	if r := newReport("", "", true, checklist(s)); !r.OK || !strings.Contains(r.text(), "controls n2 (seal: peers) can") {
+		t.Errorf("--strict must pass, and name n2:\n%s", r.text())
+	}
+	n2.Seal = "ceremony"
+	is(t, checklist(s)[3], OK, "only in ceremonies")
 }
 
 func TestTheSecurityModelNamesChecksThatExist(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/transport/advice"
 )
 
 const (
@@ -25,7 +26,11 @@ const (
 // keyProtection reports the node's protection level. It reads only the keystore's header, so it also works beside a running node.
 func (c *checkup) keyProtection() Result {
 	if c.cfg.HSM.Type != config.SoftType {
-		return good(protectionName, "%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
+		r := good(protectionName, "%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
+		if !c.cfg.Witness && advice.ReadsMaster(c.cfg.Seal) {
+			r.Found += "; with seal: peers, an attacker who controls this node can still copy every key (conclave help device-boundary)"
+		}
+		return r
 	}
 	model, err := token.Model(c.cfg)
 	switch {

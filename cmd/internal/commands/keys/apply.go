@@ -131,13 +131,18 @@ func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 	if err == nil && (a.Policy != nil || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
 		err = a.noteLockdowns()
 	}
+	var assigned []string
 	for _, s := range steps {
+		if s.want.Class != nil && len(s.Changes) > 0 {
+			assigned = append(assigned, *s.want.Class)
+		}
 		if s.doubt != "" {
 			a.env.Say("warning: %s", s.doubt)
 		}
 	}
 	if err == nil {
 		a.warnOfDependants(ctx, steps)
+		a.env.WarnOfBoundary(ctx, a.client, assigned...)
 	}
 	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 && s.missing == nil }), err
 }

@@ -58,7 +58,9 @@ func approvalsOf(class cli.Object) any {
 func classGet(e *cli.Env) *cobra.Command {
 	return cli.NameArg(e, cli.ClassNames, "show", "Show the controls of a class",
 		func(cmd *cobra.Command, c *client.Client, name string) error {
-			return e.Show(c.GetClass(cmd.Context(), &vaultpb.GetClassRequest{Name: name}))
+			reply, err := c.GetClass(cmd.Context(), &vaultpb.GetClassRequest{Name: name})
+			e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
+			return e.Show(reply, err)
 		})
 }
 
@@ -86,6 +88,7 @@ func classCreate(e *cli.Env) *cobra.Command {
 			return err
 		}
 		reply, err := c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class})
+		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
 		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
 	})
 	c.ValidArgsFunction = cobra.NoFileCompletions // the name is new
@@ -142,6 +145,7 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		reply, err := c.UpdateClass(cmd.Context(), &vaultpb.UpdateClassRequest{
 			RequestId: e.Flags.RequestID, Class: class, Revision: class.GetRevision(), Reason: reason,
 		})
+		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
 		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
 	})
 	flags.add(c)

@@ -66,7 +66,11 @@ func keyCreate(e *cli.Env) *cobra.Command {
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
 		warnOfStrangers(e, cmd.Context(), c, req.GetLabels())
-		return e.Show(c.CreateKey(cmd.Context(), req))
+		reply, err := c.CreateKey(cmd.Context(), req)
+		if err == nil {
+			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
+		}
+		return e.Show(reply, err)
 	})
 	plan.ofNew(e, c, req, "class whose controls apply to the key (see class list)")
 	return c
@@ -300,7 +304,11 @@ func keySetClass(e *cli.Env) *cobra.Command {
 				return checkMove(e, cmd, c, args[0], args[1])
 			}
 			req.Name, req.Class, req.RequestId = args[0], args[1], e.Flags.RequestID
-			return e.Show(c.SetKeyClass(cmd.Context(), req))
+			reply, err := c.SetKeyClass(cmd.Context(), req)
+			if err == nil {
+				e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
+			}
+			return e.Show(reply, err)
 		}),
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the log")

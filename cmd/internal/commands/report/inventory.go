@@ -171,6 +171,9 @@ func (s *survey) inventory(ctx context.Context, table *Strengths, out *cli.Listi
 		notes = slices.Insert(notes, 1, fmt.Sprintf("of those, with a quantum-safe algorithm but exposed by a backup or a transfer: %d "+
 			"(in -o wide, QUANTUM SAFE rates only the algorithm, and QUANTUM EXPOSURE gives every reason)", otherwise))
 	}
+	if s.master.BoundaryGaps != "" {
+		notes = append(notes, s.master.BoundaryGaps)
+	}
 	return out.End(struct {
 		basis
 		Statuses  map[Status]int    `json:"statuses"`

@@ -29,10 +29,14 @@ type master struct {
 	PostQuantum      bool       `json:"post_quantum"`
 	PostQuantumSince *time.Time `json:"post_quantum_since"` // when the cluster's first post-quantum master key took effect
 	Summary          string     `json:"summary"`
+	BoundaryGaps     string     `json:"boundary_gaps,omitempty"` // names the nodes that remove the devices' boundary
 }
 
 func masterOf(s *vaultpb.StatusReply) master {
-	return master{s.GetMasterGeneration(), s.GetMasterPostQuantum(), timeOf(s.GetMasterPostQuantumSince()), advice.MasterKey(s)}
+	return master{
+		s.GetMasterGeneration(), s.GetMasterPostQuantum(), timeOf(s.GetMasterPostQuantumSince()), advice.MasterKey(s),
+		advice.BoundaryGaps(s.GetNodes()),
+	}
 }
 
 // exposures lists every reason that applies to a version. Destroying a version removes none, because recordings of it remain.

@@ -50,6 +50,10 @@ func Command(version string) *cobra.Command {
 			if err := harden.Process(); err != nil {
 				log.Warn("the memory of this process is less protected than it should be", "err", err)
 			}
+			if removesBoundary(cfg) { // a node that joins with a token file runs neither init nor join
+				log.Warn("with seal: peers, an attacker who controls this node can copy every key, despite its HSM device; " +
+					"choose ceremony or persistent: conclave help device-boundary")
+			}
 			cfg.Join.TokenFile = cmp.Or(joinToken, cfg.Join.TokenFile)
 			if wait && !awaitCluster(ctx, cfg, log) {
 				return nil

@@ -43,6 +43,9 @@ func newWallet(e *cli.Env, use, short string, prepare func(context.Context, *cli
 			return err
 		}
 		reply, err := c.CreateWallet(cmd.Context(), req)
+		if err == nil {
+			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
+		}
 		return showWallet(e, reply, err)
 	})
 	f := c.Flags()
