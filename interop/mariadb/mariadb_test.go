@@ -33,11 +33,13 @@ func newServer(t *testing.T, shell *rig.Shell) *server {
 }
 
 // command has only the settings that conclave wrote, as MariaDB's own parser reads them, and then flags that override them.
+// The flags before the settings are a primary's binary log, and the expiring key cache of older plug-ins.
 // The token goes into the environment, to stay out of the arguments.
 func (s *server) command(flags ...string) string {
 	return `settings() { my_print_defaults --defaults-file="$HOME/orders-db/orders-db.cnf" mariadb; }
 		export VAULT_TOKEN=$(settings | sed -n 's/.*-token=//p')
-		exec mariadbd --no-defaults $(settings | grep -v -e -token=) --skip-networking --skip-grant-tables --feedback=OFF ` +
+		exec mariadbd --no-defaults --log-bin=binlog --server-id=1 --loose-hashicorp-key-management-cache-timeout=1 \
+		$(settings | grep -v -e -token=) --skip-networking --skip-grant-tables --feedback=OFF ` +
 		`--user="$(id -un)" --datadir="$HOME/data" --tmpdir="$HOME" --socket="$HOME/socket" --pid-file="$HOME/pid" ` +
 		`--innodb-log-file-size=8M --innodb-use-native-aio=OFF --skip-stack-trace --plugin-dir=` + s.plugins + " " + strings.Join(flags, " ")
 }
@@ -126,6 +128,7 @@ func TestMariaDB(t *testing.T) {
 	if got := c.Run(t, "grep -rl '"+card+"' data"); got != "data/shop/plain.ibd\n" {
 		t.Fatalf("the plaintext is in these files:\n%s", got)
 	}
+	c.Run(t, "test -s data/binlog.000001")
 	page.Next("cnf.old")
 	db.start()
 	db.readsTheTables()

@@ -39,7 +39,7 @@ func (o *Store) Encrypt(ctx context.Context, c policy.Principal, ref string, m M
 	if err := cmp.Or(m.checkMode(), m.checkIV()); err != nil {
 		return Ciphered{}, o.ifPermitted(ctx, c, fsm.OpObjectEncrypt, ref, err)
 	}
-	out, err := o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectEncrypt, Bytes: uint64(len(m.Data))}, ref, m.encrypt)
+	out, err := o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectEncrypt, Bytes: uint64(len(m.Data))}, ref, m.Mode, m.encrypt)
 	out.IV = generated
 	return out, err
 }
@@ -52,7 +52,7 @@ func (o *Store) Decrypt(ctx context.Context, c policy.Principal, ref string, m M
 		return Ciphered{}, o.ifPermitted(ctx, c, fsm.OpObjectDecrypt, ref, err)
 	}
 	input := &guard.Input{Data: slices.Concat(m.IV, m.Data)}
-	return o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectDecrypt, Bytes: uint64(len(m.Data)), Input: input}, ref, m.decrypt)
+	return o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectDecrypt, Bytes: uint64(len(m.Data)), Input: input}, ref, m.Mode, m.decrypt)
 }
 
 // ifPermitted returns what is wrong with a request only to a caller who may make it. Any other caller is refused.
@@ -65,7 +65,9 @@ func (o *Store) ifPermitted(ctx context.Context, c policy.Principal, a fsm.Actio
 }
 
 // cipher runs a function of an object's secret as one use of its key.
-func (o *Store) cipher(ctx context.Context, req guard.Request, ref string, run func(secret []byte) ([]byte, error)) (Ciphered, error) {
+func (o *Store) cipher(
+	ctx context.Context, req guard.Request, ref string, mode Mode, run func(secret []byte) ([]byte, error),
+) (Ciphered, error) {
 	k, err := o.findSuited(ctx, req, ref)
 	if err != nil {
 		return Ciphered{}, err
@@ -77,6 +79,9 @@ func (o *Store) cipher(ctx context.Context, req guard.Request, ref string, run f
 	sel, err := o.cfg.Guard.Use(ctx, req, func(ctx context.Context, key guard.Key, s guard.Selected) error {
 		if err := suits(s.Key, req.Op, o.Now()); err != nil { // it may have changed since
 			return err
+		}
+		if mode == CBC {
+			o.warnOfCBC(s.Key, req.Caller)
 		}
 		open := key.Decrypt
 		if s.Key.Object.LongNonce {
@@ -96,6 +101,18 @@ func (o *Store) cipher(ctx context.Context, req guard.Request, ref string, run f
 		return Ciphered{}, err
 	}
 	return Ciphered{ID: sel.Key.ObjectIdentifier(), Data: data, Index: sel.Index}, nil
+}
+
+// warnOfCBC logs the first use in CBC of an object that is meant for GCM. CBC gives its caller the bare block cipher,
+// which is enough to decrypt and forge the object's GCM ciphertexts. KMIP lets a request override the object's mode.
+func (o *Store) warnOfCBC(k *fsm.Key, c policy.Principal) {
+	if !GCM.declaredBy(k.Object) || CBC.declaredBy(k.Object) {
+		return
+	}
+	if _, warned := o.warnedOfCBC.LoadOrStore(k.ID, true); !warned {
+		o.cfg.Control.Logger.Warn("a KMIP object that was registered for GCM is used in CBC, which endangers its GCM "+
+			"ciphertexts; use a separate object for each mode", "key", k.Name, "principal", c.ID)
+	}
 }
 
 // findSuited refuses an unsuitable object before the guard spends a use or an approval on it. It asks the leader first, because the

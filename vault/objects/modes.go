@@ -6,9 +6,11 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/subtle"
+	"encoding/binary"
 	"fmt"
 	"slices"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -22,6 +24,15 @@ const (
 	CBC Mode = 1 // with the padding of PKCS #5
 	GCM Mode = 9
 )
+
+// declaredBy reports whether the object has Cryptographic Parameters with this mode. The attribute is stored as TTLV,
+// in which a Block Cipher Mode has one encoding: its tag, the type Enumeration, the length 4 and the value.
+func (m Mode) declaredBy(o *fsm.Object) bool {
+	item := binary.BigEndian.AppendUint32([]byte{0x42, 0x00, 0x11, 0x05, 0, 0, 0, 4}, uint32(m))
+	return slices.ContainsFunc(o.Attributes, func(a fsm.Attribute) bool {
+		return a.Name == "Cryptographic Parameters" && bytes.Contains(a.Value, item)
+	})
+}
 
 // Sizes in GCM. A shorter tag would need limits on the number of forgeries (NIST SP 800-38D, appendix C).
 const (

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -37,10 +38,13 @@ type Config struct {
 //
 // Only a node that serves keys answers, even where it would need no key. A database takes "not found" for the truth, and may then
 // make a new key over its old data.
-type Store struct{ cfg Config }
+type Store struct {
+	cfg         Config
+	warnedOfCBC sync.Map // has the fsm.KeyID of each object that warnOfCBC has logged
+}
 
 // New returns the Store of a node.
-func New(cfg Config) *Store { return &Store{cfg} }
+func New(cfg Config) *Store { return &Store{cfg: cfg} }
 
 // MaxLocated bounds the identifiers in one answer.
 const MaxLocated = 100_000

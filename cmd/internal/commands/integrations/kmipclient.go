@@ -49,7 +49,8 @@ folder, and to encrypt and decrypt with them. With --for, also print the product
 An appliance cannot run that timer, so --for appliance issues a certificate for five years. So does --csr, for an appliance that has
 generated its own key.
 
-For a replica, run the command again with the same NAME, or with another NAME and the same --folder. See conclave help kmip.
+For a replica, run the command again with the same NAME, or with another NAME and the same --folder and --no-fetch setting.
+See conclave help kmip.
 
 With --for mariadb, create a key and a token instead, and write the settings to DIR/NAME.cnf. See conclave help mariadb.`,
 		Example: "  conclave kmip client orders-db --out /etc/mysql/kmip --for mysql",
@@ -112,6 +113,9 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 		return err
 	}
 	if err := warnOfNesting(cmd.Context(), e, c, name, site.folder); err != nil {
+		return err
+	}
+	if err := warnOfFetching(cmd.Context(), e, c, name, site.folder, slices.Contains(actions, fsm.OpFetch.Verb())); err != nil {
 		return err
 	}
 	o.request.Name, o.request.RequestId = name, e.Flags.RequestID

@@ -38,10 +38,16 @@ func clientFolder(ctx context.Context, c *client.Client, name, asked string) (st
 	return folder, nil
 }
 
+// clientActions are what a KMIP client may do in its folder.
+var clientActions = []fsm.Action{
+	fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt,
+	fsm.ActionCreateObject, fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRevoke,
+}
+
 // actions returns what to grant to a client in its folder. A client that was set up not to fetch stays so when it gets another certificate.
 func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, name string, level uint32) (verbs []string, err error) {
 	holds := map[fsm.Action]bool{}
-	for _, action := range []fsm.Action{fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt} {
+	for _, action := range clientActions {
 		grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Who: name}, action)
 		if err != nil {
 			return nil, err
@@ -52,15 +58,47 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: conclave grant list --who %[1]s", name)
 	}
 	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
-	for _, action := range []fsm.Action{
-		fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt,
-		fsm.ActionCreateObject, fsm.ActionUpdateObject, fsm.ActionDestroyObject, fsm.ActionRevoke,
-	} {
+	var added []string
+	for _, action := range clientActions {
 		if action.Deed().Level() <= level && (action != fsm.OpFetch || !noFetch) {
 			verbs = append(verbs, action.Verb())
+			if !holds[action] {
+				added = append(added, action.Verb())
+			}
 		}
 	}
+	if len(added) > 0 && len(added) < len(verbs) {
+		e.Say("warning: %s had narrower access to %s, and now also gets %s", name, o.folder, strings.Join(added, ", "))
+	}
 	return verbs, nil
+}
+
+// warnOfFetching warns if a client will share objects with others, and only one side may fetch them. --no-fetch keeps
+// an object in the cluster only while it applies to every client.
+func warnOfFetching(ctx context.Context, e *cli.Env, c *client.Client, name, folder string, fetches bool) error {
+	fetchers, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch)
+	if err != nil {
+		return err
+	}
+	if !fetches {
+		for _, g := range fetchers {
+			if g.GetWho() != name {
+				e.Say("warning: %s cannot fetch objects, but %s can fetch those in %s", name, g.GetWho(), g.GetPath())
+			}
+		}
+		return nil
+	}
+	users, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt)
+	for _, user := range users {
+		if !slices.ContainsFunc(fetchers, func(g *vaultpb.Grant) bool {
+			return g.GetWho() == user.GetWho() && fsm.Scope(g.GetPath()).Contains(fsm.Scope(user.GetPath()))
+		}) {
+			e.Say("warning: %s uses the objects in %s without fetching them (--no-fetch), but this command lets %s fetch them. "+
+				"To keep them in the cluster, remove the new grant (conclave grant list --who %[3]s) before you hand over "+
+				"the files, and use --no-fetch or another --folder", user.GetWho(), user.GetPath(), name)
+		}
+	}
+	return err
 }
 
 // warnOfNesting names other clients whose folders contain this one or lie within it, because a grant covers everything below its path.

@@ -35,18 +35,24 @@ const mariaDB = "mariadb"
 // mariaDBSystemKey is the key that MariaDB needs to start, and that tables use unless they name another.
 const mariaDBSystemKey = "1"
 
-// mariaDBSettings takes the URL, the CA's file and the token. The server would otherwise ask for the latest version again while it
-// runs, and it aborts if that is refused, as after a suspension or when its token has expired.
+// mariaDBSettings takes the URL, the CA's file and the token. Without both cache timeouts, the server would ask for its
+// keys again while it runs, and it aborts if that is refused, as after a suspension or when its token has expired.
+// The binary log and temporary files hold rows of encrypted tables too.
 const mariaDBSettings = `[mariadb]
 plugin-load-add = hashicorp_key_management
 hashicorp-key-management = FORCE
 hashicorp-key-management-vault-url = "%s"
 hashicorp-key-management-vault-ca = "%s"
 hashicorp-key-management-token = "%s"
+hashicorp-key-management-cache-timeout = 1000000000000
 hashicorp-key-management-cache-version-timeout = 1000000000000
 innodb-encrypt-tables = ON
 innodb-encrypt-log = ON
+innodb-encrypt-temporary-tables = ON
 innodb-encryption-threads = 1
+encrypt-binlog = ON
+encrypt-tmp-files = ON
+encrypt-tmp-disk-tables = ON
 `
 
 // mariaDBSite is where a server finds its keys and its files.
@@ -69,6 +75,9 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 		return err
 	}
 	if err := warnOfNesting(ctx, e, c, site.name, site.folder); err != nil {
+		return err
+	}
+	if err := warnOfFetching(ctx, e, c, site.name, site.folder, true); err != nil {
 		return err
 	}
 	key, err := systemKey(ctx, c, site.folder)
