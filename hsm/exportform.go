@@ -1,12 +1,18 @@
 package hsm
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // exportForms are the forms in which keys leave, with the names that users type.
 var exportForms = []struct {
 	name string
 	form Form
-}{{"rsa-aes", FormRSA}, {"ecdh", FormECDH}, {"rsa-aes-sha1", FormRSASHA1}, {"rsa-oaep", FormOAEP}}
+}{
+	{"rsa-aes", FormRSA}, {"ecdh", FormECDH}, {"rsa-aes-sha1", FormRSASHA1},
+	{"rsa-oaep", FormOAEP}, {"rsa-oaep-sha1", FormOAEPSHA1},
+}
 
 // ExportFormNames lists the short names of the forms of an export.
 func ExportFormNames() (names []string) {
@@ -42,3 +48,15 @@ func (f Form) Name() string {
 
 // Implied reports whether a recipient gets this form without asking for it, by the type of its key.
 func (f Form) Implied() bool { return f == FormRSA || f == FormECDH }
+
+// Direct reports whether the material itself is under OAEP, without a temporary AES key.
+func (f Form) Direct() bool { return f == FormOAEP || f == FormOAEPSHA1 }
+
+// UsesSHA1 reports whether the form has OAEP with SHA-1.
+func (f Form) UsesSHA1() bool { return f == FormRSASHA1 || f == FormOAEPSHA1 }
+
+// PadsExports reports whether a token of this model may append zeros to an exported key of the algorithm. SoftHSM
+// fills PKCS #8 to a multiple of eight bytes inside the wrapping, where its host can neither see nor remove them.
+func PadsExports(model string, a Algorithm) bool {
+	return strings.Contains(model, "SoftHSM") && a.Asymmetric() && a != Ed25519 // whose PKCS #8 has 48 bytes
+}

@@ -25,6 +25,8 @@ const (
 	FormRSASHA1 Form = "rsa-oaep-sha1+aes256-kwp"
 	// FormOAEP is a secret key directly under OAEP with SHA-256 (keywrap.WrapOAEP; CKM_RSA_PKCS_OAEP), without a temporary AES key.
 	FormOAEP Form = "rsa-oaep-sha256"
+	// FormOAEPSHA1 is FormOAEP with SHA-1 in OAEP and in MGF1 (keywrap.WrapOAEPSHA1).
+	FormOAEPSHA1 Form = "rsa-oaep-sha1"
 )
 
 // shortForms are the names that users type.
@@ -66,7 +68,7 @@ func ParseRecipient(spki []byte, form Form) (Recipient, error) {
 	if err != nil {
 		return Recipient{}, err
 	}
-	if r.form == FormRSA && (form == FormRSASHA1 || form == FormOAEP) {
+	if r.form == FormRSA && (form == FormRSASHA1 || form.Direct()) {
 		r.form = form
 	}
 	if form != "" && form != r.form {
@@ -111,13 +113,13 @@ func (r Recipient) PublicKey() []byte { return bytes.Clone(r.spki) }
 
 // Takes returns ErrInput if the recipient's form cannot carry a key of the algorithm.
 func (r Recipient) Takes(a Algorithm) error {
-	if r.form == FormOAEP && a.Asymmetric() {
+	if r.form.Direct() && a.Asymmetric() {
 		return fmt.Errorf("%w: the form %s carries only AES and HMAC keys, not %s", ErrInput, r.form.Name(), a)
 	}
 	return nil
 }
 
-// RSA is the key of FormRSA, FormRSASHA1 and FormOAEP, else nil.
+// RSA is the key of every form but FormECDH, for which it is nil.
 func (r Recipient) RSA() *rsa.PublicKey { return r.rsa }
 
 // ECDH is the key of FormECDH, else nil.

@@ -15,6 +15,8 @@ func (r Recipient) Wrap(material []byte) ([]byte, error) {
 		return keywrap.WrapRSASHA1(r.rsa, material)
 	case FormOAEP:
 		return keywrap.WrapOAEP(r.rsa, material)
+	case FormOAEPSHA1:
+		return keywrap.WrapOAEPSHA1(r.rsa, material)
 	case FormECDH:
 		return keywrap.WrapECDH(r.ecdh, material)
 	}

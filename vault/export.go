@@ -30,6 +30,7 @@ type Exported struct {
 	Algorithm hsm.Algorithm `cbor:"algorithm"`
 	Wrapped   []byte        `cbor:"wrapped"`
 	Index     uint64        `cbor:"index"` // of a state that has the export in its log
+	Warnings  []string      `cbor:"-"`
 }
 
 // exportQuery asks a node whose token can.
@@ -72,19 +73,45 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 			return Exported{}, err
 		}
 	}
-	out, err := ks.exportHere(ctx, q)
-	if err == nil || !errors.Is(err, hsm.ErrUnsupported) {
-		return out, err
-	}
 	call := usage.CallOf(ctx)
 	q.Door, q.Address, q.CallID = call.Door, call.Address, call.RequestID
-	if out, err = control.AskOthers[Exported](ctx, ks.plane, ks.plane.AskTimeout(), kindExport, q, err); err != nil {
+	out, err := ks.exportAnywhere(ctx, q)
+	if err == nil && out.Node != ks.plane.Node {
+		err = ks.guard.Passes(ctx, guard.Request{Caller: c, Op: fsm.OpExport, Name: e.Name, Version: out.Version})
+	}
+	if err != nil {
 		return Exported{}, err
 	}
-	if err := ks.guard.Passes(ctx, guard.Request{Caller: c, Op: fsm.OpExport, Name: e.Name, Version: out.Version}); err != nil {
-		return Exported{}, err
+	if n, _ := ks.plane.State().Node(out.Node); hsm.PadsExports(n.Device.HSM, out.Algorithm) {
+		out.Warnings = []string{fmt.Sprintf("SoftHSM on node %s may have appended up to 7 zero bytes to the key, which a "+
+			"strict DER parser refuses; a node with the soft token exports it without them", n.ID)}
 	}
 	return out, nil
+}
+
+// exportAnywhere chooses the node that wraps. Nobody can remove padding for a cloud, so a node whose token would add
+// it first asks the nodes whose tokens do not.
+func (ks *Keys) exportAnywhere(ctx context.Context, q exportQuery) (Exported, error) {
+	s := ks.plane.State()
+	k, _ := s.Key(q.Name)
+	if alg := hsm.Algorithm(k.Algorithm); q.Cloud != "" && hsm.PadsExports(ks.token.Info().Model, alg) {
+		for _, n := range s.Nodes() {
+			if s.Standing(n) != fsm.StandingServing || hsm.PadsExports(n.Device.HSM, alg) {
+				continue
+			}
+			asking, cancel := context.WithTimeout(ctx, ks.plane.AskTimeout())
+			out, err := control.Ask[Exported](asking, ks.plane, n.ID, kindExport, q)
+			cancel()
+			if !control.TryAnother(err) {
+				return out, err
+			}
+		}
+	}
+	out, err := ks.exportHere(ctx, q)
+	if errors.Is(err, hsm.ErrUnsupported) {
+		return control.AskOthers[Exported](ctx, ks.plane, ks.plane.AskTimeout(), kindExport, q, err)
+	}
+	return out, err
 }
 
 // exportForPeer is exportHere for a client that has called another node.

@@ -226,6 +226,8 @@ type Wrapped struct {
 	ImportKey string   // its id; empty: the caller's open one
 	Bytes     []byte   // see hsm.ImportKey
 	Form      hsm.Form // empty: the import key's
+	// Warnings, unless it is nil, receives a sentence for each node that could not try the key.
+	Warnings *[]string
 }
 
 // digest is of what the holder makes the material of.
@@ -254,10 +256,7 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err := ks.mayCreate(ctx, c, importAction, n); err != nil {
 		return fsm.Key{}, 0, err
 	}
-	made, err := ks.askHolder(ctx, importQuery{
-		Caller: c, RequestID: id, ImportKey: w.ImportKey, Name: n.Name, Algorithm: n.Algorithm, Wrapped: w.Bytes, Form: w.Form,
-		Exportable: n.Exportable,
-	})
+	made, err := ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm, Exportable: n.Exportable}, w)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -288,10 +287,7 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 	case maker != c.ID && maker.Role() != fsm.RoleAdministrator && k.Exports(ks.plane.State().Classes().Record(k.Class)): // he may have taken the name to get this secret
 		return fsm.Key{}, 0, fmt.Errorf("%w: key %s was made by %s, and is exportable; import under another name, or forbid its export first (conclave key update --never-exportable)", control.ErrInvalid, name, fsm.WhoOf(maker))
 	}
-	made, err := ks.askHolder(ctx, importQuery{
-		Caller: c, RequestID: id, ImportKey: w.ImportKey, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Wrapped: w.Bytes, Form: w.Form,
-		Next: true,
-	})
+	made, err := ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Next: true}, w)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -301,6 +297,11 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 		return fsm.Key{}, 0, err
 	}
 	return ks.written(ctx, name, r)
+}
+
+func holderOf(importKey string) fsm.NodeID {
+	name, _, _ := strings.Cut(importKey, "/")
+	return fsm.NodeID(name)
 }
 
 // askHolder finds the node in the import key's id. What is refused here does not spend the import key.
@@ -315,8 +316,7 @@ func (ks *Keys) askHolder(ctx context.Context, q importQuery) (imported, error) 
 			return imported{}, fmt.Errorf("%w: no import key is named, and you have no open one. Each works once, and for an hour: ask for another, and wrap to that", control.ErrInvalid)
 		}
 	}
-	name, _, _ := strings.Cut(q.ImportKey, "/")
-	node := fsm.NodeID(name)
+	node := holderOf(q.ImportKey)
 	if node == ks.plane.Node {
 		return ks.importHere(ctx, q)
 	}

@@ -9,11 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -243,4 +245,59 @@ func TestAnImportKeySurvivesWhatTheClientCanCorrect(t *testing.T) {
 	n.Class = ""
 	_, err := bringAs(p, t.Context(), w.Admin, vaulttest.Request(), n, k, wrapped)
 	w.must(err)
+}
+
+// refusing is a token that opens no key while it has an error.
+type refusing struct {
+	keyuse.Port
+	err *atomic.Pointer[error]
+}
+
+func (r refusing) Open(ctx context.Context, k hsm.WrappedKey) (keyuse.Key, error) {
+	if err := r.err.Load(); err != nil {
+		return nil, *err
+	}
+	return r.Port.Open(ctx, k)
+}
+
+func TestAnImportIsTriedOnTheOtherNodes(t *testing.T) {
+	w, answer := cluster{vaulttest.Found(t, "n1", "n2"), t}, new(atomic.Pointer[error])
+	w.Alter = func(c *vault.Config) { c.Keys = guard.KeysOf(refusing{c.Token.(keyuse.Port), answer}) }
+	w.Join("n3")
+	w.Genesis()
+	w.Unseal()
+	p, n := w.Node("n1"), vault.NewKey{Name: "pan", Algorithm: hsm.HMACSHA256}
+	versions := func() int { k, _ := p.Control.State().Key(n.Name); return len(k.Versions) }
+	for i, c := range []struct {
+		what                  string
+		answer                *error
+		down, refused, warned bool
+	}{
+		{what: "a rejected key", answer: &hsm.ErrWrappedKey, refused: true},
+		{what: "a good key"},
+		{what: "a rejected version", answer: &hsm.ErrWrappedKey, refused: true},
+		{what: "a failing device", answer: &hsm.ErrDevice, warned: true},
+		{what: "a sealed node", answer: &hsm.ErrSealed, warned: true},
+		{what: "an unreachable node", answer: &hsm.ErrWrappedKey, down: true, warned: true},
+	} {
+		if answer.Store(c.answer); c.down {
+			w.Down("n3")
+		}
+		k, err := p.Keys.CreateImportKey(t.Context(), w.Admin, n.Name, n.Algorithm, hsm.FormECDH)
+		w.must(err)
+		to, err := hsm.ParseRecipient(k.PublicKey, k.Form)
+		w.must(err)
+		in, before := vault.Wrapped{ImportKey: k.ID, Warnings: new([]string)}, versions()
+		in.Bytes, err = to.Wrap(bytes.Repeat([]byte{byte(i + 1)}, 32))
+		if w.must(err); before == 0 {
+			_, _, err = p.Keys.Import(t.Context(), w.Admin, vaulttest.Request(), n, in)
+		} else {
+			_, _, err = p.Keys.ImportVersion(t.Context(), w.Admin, vaulttest.Request(), n.Name, "", in)
+		}
+		if errors.Is(err, hsm.ErrInput) != c.refused || (versions() == before) != c.refused ||
+			(len(*in.Warnings) == 1) != c.warned || strings.Contains(fmt.Sprint(err, *in.Warnings), "n3") != (c.answer != nil) {
+			t.Errorf("%s: %d versions, warnings %q, %v", c.what, versions(), *in.Warnings, err)
+		}
+	}
+	w.Up("n3")
 }

@@ -14,10 +14,10 @@ import (
 )
 
 // CreateWallet makes a key that is a wallet. With wrapped material it imports the key as Import does, and otherwise it generates one.
-func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, spec wallet.Spec, importKey string,
-	wrapped []byte,
+func (ks *Keys) CreateWallet(
+	ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, spec wallet.Spec, w Wrapped,
 ) (fsm.Result, error) {
-	imports, action := importKey != "" || len(wrapped) > 0, fsm.ActionOf(fsm.CreateKey{})
+	imports, action := w.ImportKey != "" || len(w.Bytes) > 0, fsm.ActionOf(fsm.CreateKey{})
 	if imports {
 		action = importAction
 	}
@@ -30,9 +30,7 @@ func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.Req
 	}
 	made := imported{ID: newKeyID()}
 	if imports {
-		made, err = ks.askHolder(ctx, importQuery{
-			Caller: c, RequestID: id, ImportKey: importKey, Name: n.Name, Algorithm: n.Algorithm, Wrapped: wrapped,
-		})
+		made, err = ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm}, w)
 	} else {
 		made.Material, err = ks.generate(ctx, hsm.Binding{KeyID: string(made.ID), Version: 1, Algorithm: n.Algorithm}, false)
 	}
@@ -47,7 +45,7 @@ func (ks *Keys) CreateWallet(ctx context.Context, c policy.Principal, id fsm.Req
 	if imports {
 		cmd = fsm.ImportKey{Key: create, ImportKey: made.From}
 	}
-	return ks.plane.Write(ctx, c, id, []any{n, spec, importKey, sha256.Sum256(wrapped)}, cmd)
+	return ks.plane.Write(ctx, c, id, []any{n, spec, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
 }
 
 // admitsChain says which feature level a chain needs, where fsm must answer like the releases that do not know it. The level that wallets

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/asn1"
 	"encoding/hex"
 	"fmt"
 	"path/filepath"
@@ -57,15 +58,37 @@ func intoADevice(t *testing.T, c *devCluster, device *member) {
 	withOpenssl(t, "pkey", "-in", path("bank.key"), "-pubout", "-outform", "DER", "-out", path("bank.der"))
 	node := admin.at(device.api).field(t, "node", "key", "export", "device/a", "--to", path("bank.der"),
 		"--fingerprint", fingerprint("bank.der"), "--form", "rsa-aes-sha1", "--out", path("out"))
-	out := read(t, path("out"))
-	withOpenssl(t, "pkeyutl", "-decrypt", "-inkey", path("bank.key"), "-in", file(t, out[:384]), "-out", path("kek"),
-		"-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha1", "-pkeyopt", "rsa_mgf1_md:sha1")
-	withOpenssl(t, "enc", "-d", "-id-aes256-wrap-pad", "-K", hex.EncodeToString(read(t, path("kek"))), "-iv", "A65959A6",
-		"-in", file(t, out[384:]), "-out", path("out.der"))
+	unwrap := func() {
+		out := read(t, path("out"))
+		withOpenssl(t, "pkeyutl", "-decrypt", "-inkey", path("bank.key"), "-in", file(t, out[:384]), "-out", path("kek"),
+			"-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha1", "-pkeyopt", "rsa_mgf1_md:sha1")
+		withOpenssl(t, "enc", "-d", "-id-aes256-wrap-pad", "-K", hex.EncodeToString(read(t, path("kek"))), "-iv", "A65959A6",
+			"-in", file(t, out[384:]), "-out", path("out.der"))
+	}
+	unwrap()
 	withOpenssl(t, "pkey", "-inform", "DER", "-in", path("out.der"), "-out", path("out.pem"))
 	if signsEverywhere("device/a", "out.pem"); node != device.id {
 		t.Errorf("node %s exported it", node)
 	}
+
+	// A cloud gets strict DER, or the user gets a warning.
+	o := admin.at(device.api).ok(t, "key", "export", "device/a", "--to", path("bank.der"), "--fingerprint", fingerprint("bank.der"),
+		"--for", "aws", "--destination", "1234abcd-12ab-34cd-56ef-1234567890ab", "--form", "rsa-aes-sha1", "--out", path("out"))
+	unwrap()
+	padding, err := asn1.Unmarshal(read(t, path("out.der")), new(asn1.RawValue))
+	if mixed := called != device; err != nil || mixed && len(padding) > 0 || strings.Contains(o.errors, "zero bytes") == mixed {
+		t.Errorf("%d bytes follow the key (%v): %s", len(padding), err, o)
+	}
+
+	// An export follows the file of a device's import key.
+	id = admin.field(t, "id", "key", "import-key", "create", "device/copy", "--algorithm", "ecdsa-p256", "--in-device",
+		"--out", path("ik.pem"))
+	withOpenssl(t, "pkey", "-pubin", "-in", path("ik.pem"), "-outform", "DER", "-out", path("ik.der"))
+	export := []string{"key", "export", "device/a", "--to", path("ik.pem"), "--fingerprint", fingerprint("ik.der"), "--out", path("out")}
+	admin.refuses(t, 2, "takes only the form rsa-aes-sha1", append(export, "--form", "rsa-aes")...)
+	admin.ok(t, export...)
+	admin.ok(t, "key", "import", "device/copy", "--algorithm", "ecdsa-p256", "--import-key", id, "--in", path("out"))
+	signsEverywhere("device/copy", "key.pem")
 
 	withOpenssl(t, "req", "-x509", "-key", path("bank.key"), "-subj", "/CN=Old root", "-days", "900", "-out", path("root.pem"),
 		"-addext", "keyUsage=critical,keyCertSign,cRLSign")

@@ -16,7 +16,8 @@ func testExportForms(t *testing.T, r *rig) {
 	private := privateRSA(t, 0)
 	spki := Recipient(t, &private.PublicKey).PublicKey()
 	for form, unwrap := range map[hsm.Form]func([]byte) ([]byte, error){
-		hsm.FormOAEP: func(wrapped []byte) ([]byte, error) { return rsa.DecryptOAEP(sha256.New(), nil, private, wrapped, nil) },
+		hsm.FormOAEP:     func(wrapped []byte) ([]byte, error) { return rsa.DecryptOAEP(sha256.New(), nil, private, wrapped, nil) },
+		hsm.FormOAEPSHA1: func(wrapped []byte) ([]byte, error) { return rsa.DecryptOAEP(sha1.New(), nil, private, wrapped, nil) },
 		hsm.FormRSASHA1: func(wrapped []byte) ([]byte, error) {
 			n := min(private.Size(), len(wrapped))
 			kek, err := rsa.DecryptOAEP(sha1.New(), nil, private, wrapped[:n], nil)
@@ -39,7 +40,7 @@ func testExportForms(t *testing.T, r *rig) {
 			case err != nil && wrapped != nil:
 				t.Errorf("%s: material is returned with the error %v", what, err)
 			case lacks(err):
-			case form == hsm.FormOAEP && alg.Asymmetric():
+			case form.Direct() && alg.Asymmetric():
 				is(t, what, err, hsm.ErrInput)
 			case err != nil:
 				t.Errorf("%s: %v", what, err)

@@ -30,6 +30,11 @@ func WrapOAEP(public *rsa.PublicKey, secret []byte) ([]byte, error) {
 	return encryptOAEP(sha256.New(), public, secret)
 }
 
+// WrapOAEPSHA1 is WrapOAEP with SHA-1 in OAEP and in MGF1.
+func WrapOAEPSHA1(public *rsa.PublicKey, secret []byte) ([]byte, error) {
+	return encryptOAEP(sha1.New(), public, secret)
+}
+
 func encryptOAEP(h hash.Hash, public *rsa.PublicKey, secret []byte) ([]byte, error) {
 	wrapped, err := rsa.EncryptOAEP(h, rand.Reader, public, secret, nil)
 	if err != nil {

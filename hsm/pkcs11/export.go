@@ -82,7 +82,7 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	var wrapped []byte
 	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the temporary objects on every path
 		return s.link.withRoom(w, func(w p11.SessionHandle) (err error) {
-			wrapped, err = s.wrapOut(w, a, k.Blob, outward{to.RSA(), hash, to.Form() == hsm.FormOAEP})
+			wrapped, err = s.wrapOut(w, a, k.Blob, outward{to.RSA(), hash, to.Form().Direct()})
 			return err
 		})
 	})
@@ -101,7 +101,9 @@ func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err
 	if err := to.Takes(a.id); err != nil {
 		return hash, err
 	}
-	if form == hsm.FormOAEP {
+	if form.UsesSHA1() { // the probe names each hash by its form with a temporary AES key
+		form = hsm.FormRSASHA1
+	} else if form.Direct() {
 		form = hsm.FormRSA
 	}
 	if hash, err = s.token.oaep.out.find(form); err == nil && s.outbound == 0 {

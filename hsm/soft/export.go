@@ -40,5 +40,8 @@ func (t *Token) export(s *session, k hsm.WrappedKey, to hsm.Recipient) ([]byte, 
 		return nil, err
 	}
 	usable.wipe()
+	if k.Binding.Algorithm.Asymmetric() {
+		return to.Wrap(withoutPadding(material))
+	}
 	return to.Wrap(material)
 }

@@ -99,6 +99,13 @@ func readPoint(key *cryptobyte.String, point *[]byte) bool {
 	return !present || field.ReadASN1BitStringAsBytes(point) && field.Empty()
 }
 
+// withoutPadding returns a view of a valid PKCS #8 without the zeros that a device has appended. Strict DER parsers
+// refuse them. It goes by the encoded length, because the key itself may end in zeros.
+func withoutPadding(material cryptobyte.String) (der cryptobyte.String) {
+	material.ReadASN1Element(&der, casn1.SEQUENCE)
+	return der
+}
+
 func isPadding(b []byte) bool {
 	return len(b) <= maxPadding && len(bytes.Trim(b, "\x00")) == 0
 }

@@ -29,7 +29,7 @@ func (s keysServer) ExportKey(ctx context.Context, r *vaultpb.ExportKeyRequest) 
 		return &vaultpb.ExportKeyReply{
 			Key: r.GetName(), Version: uint32(out.Version), Algorithm: string(out.Algorithm), Form: string(to.Form()),
 			RecipientSha256: hex.EncodeToString(fingerprint[:]), Wrapped: out.Wrapped, Node: string(out.Node), Index: out.Index,
-			Cloud: r.GetCloud(), Destination: r.GetDestination(),
+			Cloud: r.GetCloud(), Destination: r.GetDestination(), Warnings: out.Warnings,
 		}, nil
 	})
 }

@@ -51,12 +51,19 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 		if err != nil {
 			return nil, err
 		}
-		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Form: form}
+		var reply *vaultpb.KeyReply
+		var untried []string
+		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Form: form, Warnings: &untried}
 		if k := r.GetKey(); r.GetNextVersion() {
-			return s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()),
+			reply, err = s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()),
 				hsm.Algorithm(k.GetAlgorithm()), w))
+		} else {
+			reply, err = s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(k), w))
 		}
-		return s.keyReply(s.vault.Keys.Import(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), w))
+		if err == nil {
+			reply.Warnings = untried
+		}
+		return reply, err
 	})
 }
 

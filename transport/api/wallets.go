@@ -30,10 +30,16 @@ func (s walletsServer) CreateWallet(ctx context.Context, r *vaultpb.CreateWallet
 		spec := wallet.Spec{
 			Chain: fsm.Family(r.GetChain()), Network: r.GetNetwork(), Script: r.GetScript(), HD: r.GetHd(), XPub: r.GetXpub(), Rules: rules,
 		}
-		if _, err := s.vault.Keys.CreateWallet(ctx, c, fsm.RequestID(r.GetRequestId()), key, spec, r.GetImportKey(), r.GetWrapped()); err != nil {
+		var untried []string
+		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Warnings: &untried}
+		if _, err := s.vault.Keys.CreateWallet(ctx, c, fsm.RequestID(r.GetRequestId()), key, spec, w); err != nil {
 			return nil, err
 		}
-		return walletReply(s.vault.Wallets.Written(ctx, key.Name))
+		reply, err := walletReply(s.vault.Wallets.Written(ctx, key.Name))
+		if err == nil {
+			reply.Warnings = append(reply.Warnings, untried...)
+		}
+		return reply, err
 	})
 }
 

@@ -66,6 +66,7 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 		return nil, r.err
 	}
 	reply, err := r.keys.ImportKey(ctx, req)
+	r.warnings = append(r.warnings, reply.GetWarnings()...)
 	r.warnOfRotation(reply.GetKey())
 	return nil, err
 }
@@ -83,7 +84,9 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 	default:
 		next := &vaultpb.ImportKeyRequest{RequestId: newID(), Key: &vaultpb.CreateKeyRequest{Name: r.key()}, Wrapped: wrapped, NextVersion: true}
 		next.Form = form
-		_, err = r.keys.ImportKey(ctx, next)
+		var reply *vaultpb.KeyReply
+		reply, err = r.keys.ImportKey(ctx, next)
+		r.warnings = append(r.warnings, reply.GetWarnings()...)
 	}
 	return nil, err
 }

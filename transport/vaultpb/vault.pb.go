@@ -692,8 +692,8 @@ type ExportKeyRequest struct {
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Version   uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`    // 0: the primary one
 	Recipient []byte                 `protobuf:"bytes,4,opt,name=recipient,proto3" json:"recipient,omitempty"` // DER SubjectPublicKeyInfo: RSA with at least 3072 bits, or P-256
-	// rsa-aes, ecdh, rsa-aes-sha1, rsa-oaep (AES and HMAC keys only), or a value of ExportKeyReply.form; empty: rsa-aes or ecdh, by the
-	// recipient's key type
+	// rsa-aes, ecdh, rsa-aes-sha1, rsa-oaep or rsa-oaep-sha1 (the last two only for AES and HMAC keys), or a value of
+	// ExportKeyReply.form; empty: rsa-aes or ecdh, by the recipient's key type
 	Form          string `protobuf:"bytes,5,opt,name=form,proto3" json:"form,omitempty"`
 	Cloud         string `protobuf:"bytes,6,opt,name=cloud,proto3" json:"cloud,omitempty"`             // aws, azure or google, if the recipient is that cloud's key manager; it does not choose the form
 	Destination   string `protobuf:"bytes,7,opt,name=destination,proto3" json:"destination,omitempty"` // with cloud: its identifier of the key or import job; recorded and covered by approvals, but not verified
@@ -792,6 +792,7 @@ type ExportKeyReply struct {
 	Index           uint64                 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`                                           // log index of a state that includes the export
 	Cloud           string                 `protobuf:"bytes,9,opt,name=cloud,proto3" json:"cloud,omitempty"`                                            // as recorded; a node of release 0.3 or earlier ignores it and the destination
 	Destination     string                 `protobuf:"bytes,10,opt,name=destination,proto3" json:"destination,omitempty"`
+	Warnings        []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"` // why the recipient may be unable to read the material
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -894,6 +895,13 @@ func (x *ExportKeyReply) GetDestination() string {
 		return x.Destination
 	}
 	return ""
+}
+
+func (x *ExportKeyReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // KeyCopy is the latest export of a version to one place. The cluster has no control over the copy.
@@ -4504,6 +4512,7 @@ type KeyReply struct {
 	SamePrivateKey []string `protobuf:"bytes,4,rep,name=same_private_key,json=samePrivateKey,proto3" json:"same_private_key,omitempty"`
 	// From GetKey: versions whose material is compromised under another key name; they no longer protect new data.
 	StolenTwins   []uint32 `protobuf:"varint,5,rep,packed,name=stolen_twins,json=stolenTwins,proto3" json:"stolen_twins,omitempty"`
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"` // from ImportKey: nodes that could not try the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4569,6 +4578,13 @@ func (x *KeyReply) GetSamePrivateKey() []string {
 func (x *KeyReply) GetStolenTwins() []uint32 {
 	if x != nil {
 		return x.StolenTwins
+	}
+	return nil
+}
+
+func (x *KeyReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -29577,7 +29593,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\trecipient\x18\x04 \x01(\fR\trecipient\x12\x12\n" +
 	"\x04form\x18\x05 \x01(\tR\x04form\x12\x14\n" +
 	"\x05cloud\x18\x06 \x01(\tR\x05cloud\x12 \n" +
-	"\vdestination\x18\a \x01(\tR\vdestination\"\x95\x02\n" +
+	"\vdestination\x18\a \x01(\tR\vdestination\"\xb1\x02\n" +
 	"\x0eExportKeyReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
@@ -29589,7 +29605,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\b \x01(\x04R\x05index\x12\x14\n" +
 	"\x05cloud\x18\t \x01(\tR\x05cloud\x12 \n" +
 	"\vdestination\x18\n" +
-	" \x01(\tR\vdestination\"\xc3\x01\n" +
+	" \x01(\tR\vdestination\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xc3\x01\n" +
 	"\aKeyCopy\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05cloud\x18\x02 \x01(\tR\x05cloud\x12 \n" +
@@ -29956,13 +29973,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\tpermitted\x18\t \x03(\tR\tpermitted\x12\x14\n" +
 	"\x05index\x18\n" +
 	" \x01(\x04R\x05index\x12\x12\n" +
-	"\x04kind\x18\v \x01(\tR\x04kind\"\xe0\x01\n" +
+	"\x04kind\x18\v \x01(\tR\x04kind\"\xfc\x01\n" +
 	"\bKeyReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12G\n" +
 	"\x0estill_admitted\x18\x03 \x03(\v2 .conclave.vault.v1.StillAdmittedR\rstillAdmitted\x12(\n" +
 	"\x10same_private_key\x18\x04 \x03(\tR\x0esamePrivateKey\x12!\n" +
-	"\fstolen_twins\x18\x05 \x03(\rR\vstolenTwins\"Q\n" +
+	"\fstolen_twins\x18\x05 \x03(\rR\vstolenTwins\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"Q\n" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +

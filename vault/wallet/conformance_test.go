@@ -110,7 +110,8 @@ func TestEveryChainConforms(t *testing.T) {
 func (s subject) create(t *testing.T, name fsm.KeyName, spec wallet.Spec, importKey string, wrapped []byte) error {
 	t.Helper()
 	spec.Chain, spec.Rules = s.chain.Family(), s.rules()
-	_, err := s.node.Keys.CreateWallet(t.Context(), s.Admin, vaulttest.Request(), vault.NewKey{Name: name}, spec, importKey, wrapped)
+	_, err := s.node.Keys.CreateWallet(t.Context(), s.Admin, vaulttest.Request(), vault.NewKey{Name: name}, spec,
+		vault.Wrapped{ImportKey: importKey, Bytes: wrapped})
 	return err
 }
 

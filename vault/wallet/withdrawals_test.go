@@ -43,7 +43,7 @@ func TestAConfirmedTransferFromIsSignedAtEveryLevel(t *testing.T) {
 					ChainID: 1, Fees: fsm.FeeRules{PerTransaction: "1", PerPeriod: "1"},
 					Tokens: []fsm.Asset{{Symbol: "TOK", Contract: token, Decimals: 6}}, Limits: []fsm.Limit{limit},
 				}}}}
-				_, err := n.Keys.CreateWallet(t.Context(), c.Admin, vaulttest.Request(), vault.NewKey{Name: name}, spec, "", nil)
+				_, err := n.Keys.CreateWallet(t.Context(), c.Admin, vaulttest.Request(), vault.NewKey{Name: name}, spec, vault.Wrapped{})
 				noError(t, err)
 			}
 			s := n.Control.State()

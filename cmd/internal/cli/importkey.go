@@ -53,8 +53,9 @@ var wrappingLine = regexp.MustCompile(`(?m)^\s*Wrap as ([a-z0-9+-]+)(?:, for a d
 
 // ImportKey is what ImportKeyFile says.
 type ImportKey struct {
-	To        hsm.Recipient
-	Algorithm hsm.Algorithm // set only for a device
+	To         hsm.Recipient
+	Algorithm  hsm.Algorithm // set only for a device
+	StatesForm bool          // the file names the form
 }
 
 // ParseImportKey reads a file of ImportKeyFile, or any file with a public key.
@@ -68,7 +69,7 @@ func ParseImportKey(file []byte) (k ImportKey, err error) {
 		if form, err = hsm.ParseForm(string(line[1])); err != nil {
 			return k, err
 		}
-		k.Algorithm = hsm.Algorithm(line[2])
+		k.Algorithm, k.StatesForm = hsm.Algorithm(line[2]), true
 	}
 	k.To, err = hsm.ParseRecipient(spki, form)
 	return k, err

@@ -82,7 +82,7 @@ func brief(answer any, o Object) Object {
 	hidden := map[string]bool{}
 	switch answer := answer.(type) {
 	case *vaultpb.KeyReply:
-		hidden = map[string]bool{"id": true, "still_admitted": true} // which is said as a warning
+		hidden = map[string]bool{"id": true, "still_admitted": true, "warnings": true} // the last two are said on stderr
 	case *vaultpb.IssuerReply:
 		hidden = map[string]bool{"warnings": true} // they are said on stderr
 	case *vaultpb.StatusReply: // what matters of these is said as a warning
@@ -423,4 +423,11 @@ func (e *Env) Verdict(reply *vaultpb.VerifyReply, err error) error {
 		return failed
 	}
 	return err
+}
+
+// Warn prints each warning on standard error.
+func (e *Env) Warn(warnings []string) {
+	for _, warning := range warnings {
+		e.Say("warning: %s", warning)
+	}
 }

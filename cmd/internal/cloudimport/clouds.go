@@ -1,6 +1,7 @@
 package cloudimport
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -16,9 +17,9 @@ type cloud struct {
 	methods func(a hsm.Algorithm, bits int) []method
 	// destination matches the cloud's identifier; its groups are passed to command.
 	destination *regexp.Regexp
-	identifier  string                // what the destination is, for errors
-	download    string                // how to get a wrapping key that fits, for errors
-	request     func(m method) string // how to get a wrapping key for a method; nil if the cloud has only one
+	identifier  string                        // what the destination is, for errors
+	download    string                        // how to get a wrapping key that fits, for errors
+	request     func(p Plan, m method) string // how to get a wrapping key for a method; nil if the cloud has only one
 	command     func(p Plan, f Files) []string
 }
 
@@ -62,12 +63,12 @@ var clouds = map[fsm.Cloud]cloud{
 			if a.Asymmetric() {
 				return []method{{"RSA_AES_KEY_WRAP_SHA_256", hsm.FormRSA}, {"RSA_AES_KEY_WRAP_SHA_1", hsm.FormRSASHA1}}
 			}
-			return []method{{"RSAES_OAEP_SHA_256", hsm.FormOAEP}}
+			return []method{{"RSAES_OAEP_SHA_256", hsm.FormOAEP}, {"RSAES_OAEP_SHA_1", hsm.FormOAEPSHA1}}
 		},
 		destination: regexp.MustCompile(`^(?:` + awsARNPrefix + `)?` + awsKeyID + `$`),
 		identifier:  "the ARN or ID of the KMS key",
 		download:    "the console's zip file, or the JSON of aws kms get-parameters-for-import --wrapping-key-spec RSA_4096",
-		request: func(m method) string {
+		request: func(_ Plan, m method) string {
 			return "new import parameters with --wrapping-algorithm " + m.name + ", and then this command with --form " + m.form.Name()
 		},
 		command: func(p Plan, f Files) []string {
@@ -136,9 +137,8 @@ var clouds = map[fsm.Cloud]cloud{
 		destination: regexp.MustCompile(`^projects/(\w[\w.:-]*)/locations/(\w[\w-]*)/keyRings/([\w-]+)/importJobs/([\w-]+)$`),
 		identifier:  "the name of the import job, projects/PROJECT/locations/LOCATION/keyRings/RING/importJobs/JOB",
 		download:    "the output of gcloud kms import-jobs describe, or the console's PEM file",
-		request: func(m method) string {
-			return "a new import job with --import-method " + strings.ToLower(strings.ReplaceAll(m.name, "_", "-")) +
-				", and its description in --to"
+		request: func(p Plan, m method) string {
+			return "a new import job with --import-method " + gcloudWord(m.name) + p.protectionFlag() + ", and its description in --to"
 		},
 		command: func(p Plan, f Files) []string {
 			return []string{
@@ -152,6 +152,19 @@ var clouds = map[fsm.Cloud]cloud{
 const azureMechanism = "CKM_RSA_AES_KEY_WRAP"
 
 func (p Plan) inManagedHSM() bool { return p.parts[2] == "managedhsm" }
+
+// gcloudWord spells a constant of Google's API as the value of a flag.
+func gcloudWord(constant string) string {
+	return strings.ToLower(strings.ReplaceAll(constant, "_", "-"))
+}
+
+// protectionFlag is for creating Google's key and import job, whose levels must match. The import itself takes none.
+func (p Plan) protectionFlag() string {
+	if p.Cloud != fsm.CloudGoogle {
+		return ""
+	}
+	return " --protection-level " + cmp.Or(gcloudWord(p.protection), "hsm (or software: the same for the key and its import job)")
+}
 
 func awsKey(spec, usage string) keyType {
 	return keyType{create: "--origin EXTERNAL --key-spec " + spec + " --key-usage " + usage}

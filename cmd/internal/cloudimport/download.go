@@ -34,6 +34,7 @@ type download struct {
 	cloud       fsm.Cloud
 	destination string
 	method      string // the cloud's name of the wrapping that it expects
+	protection  string // the protection level of Google's import job
 	token       []byte // AWS's import token
 	expires     time.Time
 }
@@ -50,6 +51,7 @@ type description struct {
 	// gcloud kms import-jobs describe
 	Name       string               `yaml:"name"`
 	Method     string               `yaml:"importMethod"`
+	Protection string               `yaml:"protectionLevel"`
 	State      string               `yaml:"state"`
 	ExpireTime string               `yaml:"expireTime"`
 	JobKey     struct{ PEM string } `yaml:"publicKey"`
@@ -123,7 +125,10 @@ func (d description) ofGoogle() (download, error) {
 	if err != nil {
 		return download{}, fmt.Errorf("the import job (%.60s) has no public key in PEM", d.Method)
 	}
-	return download{spki: spki, cloud: fsm.CloudGoogle, destination: d.Name, method: d.Method, expires: expiry(d.ExpireTime)}, nil
+	return download{
+		spki: spki, cloud: fsm.CloudGoogle, destination: d.Name, method: d.Method, protection: d.Protection,
+		expires: expiry(d.ExpireTime),
+	}, nil
 }
 
 // download cannot use a reader of JSON Web Keys: Azure has its own key type, and its program may print standard base64.

@@ -40,6 +40,8 @@ type Plan struct {
 	parts   []string // the groups of cloud.destination
 	assumed string   // the wrapping, if the cloud has a choice that the file does not reveal
 	methods []method // all that the cloud takes for the key
+
+	protection string // the level of Google's import job, if the file has it
 }
 
 // Files are the paths that the import command names.
@@ -68,8 +70,8 @@ func Prepare(r Request) (Plan, error) {
 		return Plan{}, cli.BadArgument("Azure imports AES keys only into a Managed HSM, and "+p.parts[1]+" is a key vault",
 			"an RSA key (rsa-3072-oaep), or a key exchange key of a Managed HSM")
 	}
-	p.methods = c.methods(r.Algorithm, bits)
-	m, err := choose(p.methods, r, d.method)
+	p.methods, p.protection = c.methods(r.Algorithm, bits), d.protection
+	m, err := p.choose(r, d.method)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -122,9 +124,9 @@ func (p *Plan) address(c cloud, given, inFile string) error {
 }
 
 // choose returns the first wrapping that fits both what the cloud expects and the user's --form.
-func choose(methods []method, r Request, expected string) (method, error) {
+func (p Plan) choose(r Request, expected string) (method, error) {
 	var names []string
-	for _, m := range methods {
+	for _, m := range p.methods {
 		if (expected == "" || expected == m.name) && (r.Form == "" || r.Form == m.form) {
 			return m, nil
 		}
@@ -135,8 +137,8 @@ func choose(methods []method, r Request, expected string) (method, error) {
 			expected, r.Algorithm), "a new wrapping key for "+strings.Join(names, " or "))
 	}
 	try := "the same command without --form; if no HSM of the cluster has that wrapping, this key cannot go to " + r.Cloud.Title()
-	if i := slices.IndexFunc(methods, func(m method) bool { return m.form == r.Form }); i >= 0 {
-		try = clouds[r.Cloud].request(methods[i])
+	if i := slices.IndexFunc(p.methods, func(m method) bool { return m.form == r.Form }); i >= 0 {
+		try = clouds[r.Cloud].request(p, p.methods[i])
 	}
 	return method{}, cli.BadArgument(fmt.Sprintf("%s expects this key in %s, which is not the form %s",
 		r.Cloud.Title(), cmp.Or(expected, strings.Join(names, " or ")), r.Form.Name()), try)
@@ -144,16 +146,12 @@ func choose(methods []method, r Request, expected string) (method, error) {
 
 // Alternative says what to do if no HSM has the plan's form. What a device can lack is the hash in OAEP.
 func (p Plan) Alternative() string {
-	withSHA1 := p.Recipient.Form() == hsm.FormRSASHA1
-	if i := slices.IndexFunc(p.methods, func(m method) bool { return (m.form == hsm.FormRSASHA1) != withSHA1 }); i >= 0 {
-		return "if the device has the form " + p.methods[i].form.Name() + ": " + clouds[p.Cloud].request(p.methods[i])
+	withSHA1 := p.Recipient.Form().UsesSHA1()
+	if i := slices.IndexFunc(p.methods, func(m method) bool { return m.form.UsesSHA1() != withSHA1 }); i >= 0 {
+		return "if the device has OAEP with the other hash: " + clouds[p.Cloud].request(p, p.methods[i])
 	}
-	keys := "keys"
-	if p.Recipient.Form() == hsm.FormOAEP {
-		keys = "AES and HMAC keys"
-	}
-	return fmt.Sprintf("a node with another HSM: %s go to %s only in the form %s, so they cannot go there from this device",
-		keys, p.Cloud.Title(), p.Recipient.Form().Name())
+	return fmt.Sprintf("a node with another HSM: keys go to %s only in the form %s, so they cannot go there from this device",
+		p.Cloud.Title(), p.Recipient.Form().Name())
 }
 
 // File returns what the cloud's import command reads. generator names this program in Azure's file.
@@ -181,7 +179,7 @@ func (p Plan) Command(f Files) []string {
 // Assumptions are what the import depends on and no file shows. The user should read them before an approval is spent.
 func (p Plan) Assumptions() (all []string) {
 	if p.keyType.create != "" {
-		all = append(all, "the key in "+p.Cloud.Title()+" must have been created with "+p.keyType.create)
+		all = append(all, "the key in "+p.Cloud.Title()+" must have been created with "+p.keyType.create+p.protectionFlag())
 	}
 	if p.assumed != "" {
 		all = append(all, "the wrapping key must have been requested for "+p.assumed+"; the file does not show that")

@@ -119,6 +119,7 @@ func TestDownloadsAreReadAsTheCloudsWriteThem(t *testing.T) {
 		"in UTF-16":         {asked{"aws", ec, fromPowerShell(parameters), id, ""}, hsm.FormRSA, arn, "token"},
 		"with seconds":      {asked{"aws", aes, awsJSON(key, "1893456001.5"), arn, ""}, hsm.FormOAEP, arn, "token"},
 		"AWS's zip":         {asked{"aws", ec, awsZip(t, key, "RSA_AES_KEY_WRAP_SHA_1"), "", ""}, hsm.FormRSASHA1, arn, "token"},
+		"a zip for SHA-1":   {asked{"aws", aes, awsZip(t, key, "RSAES_OAEP_SHA_1"), "", ""}, hsm.FormOAEPSHA1, arn, "token"},
 		"an earlier zip":    {asked{"aws", aes, earlier, "", ""}, hsm.FormOAEP, id, "token"},
 		"with its ARN":      {asked{"aws", aes, earlier, arn, ""}, hsm.FormOAEP, arn, "token"},
 		"DER":               {asked{"aws", ec, key, id, hsm.FormRSASHA1}, hsm.FormRSASHA1, id, ""},
@@ -161,7 +162,7 @@ func TestMistakesAreFoundBeforeTheExport(t *testing.T) {
 		"is not the kid":                                 {"azure", ec, key, "https://shop.vault.azure.net/keys/kek", ""},
 		"is not the ARN or ID":                           {"aws", aes, key, "alias/pay", ""},
 		"is for " + job + ", not for":                    {"google", aes, direct, job + "0", ""},
-		"is for RSAES_OAEP_SHA_1":                        {"aws", aes, awsZip(t, key, "RSAES_OAEP_SHA_1"), "", ""},
+		"is for RSAES_PKCS1_V1_5":                        {"aws", aes, awsZip(t, key, "RSAES_PKCS1_V1_5"), "", ""},
 		"is for RSA_AES_KEY_WRAP_SHA_256":                {"aws", aes, awsZip(t, key, "RSA_AES_KEY_WRAP_SHA_256"), "", ""},
 		"is for RSA_OAEP_3072_SHA256, in which":          {"google", ec, direct, "", ""},
 		"in RSA_OAEP_3072_SHA256, which is not the form": {"google", aes, direct, "", hsm.FormRSA},
@@ -184,11 +185,11 @@ func TestMistakesAreFoundBeforeTheExport(t *testing.T) {
 func TestADeviceThatLacksTheFormIsToldTheWayOn(t *testing.T) {
 	key, aes, ec := der(t, 3072), hsm.AES256GCM, hsm.ECDSAP256
 	for want, a := range map[string]asked{
-		"AES and HMAC keys go to AWS KMS only in the form rsa-oaep": {"aws", aes, key, id, ""},
-		"--wrapping-algorithm RSA_AES_KEY_WRAP_SHA_1":               {"aws", ec, key, id, ""},
-		"--import-method rsa-oaep-3072-sha1-aes-256":                {"google", aes, key, job, ""},
-		"--import-method rsa-oaep-3072-sha256-aes-256":              {"google", ec, key, job, hsm.FormRSASHA1},
-		"only in the form rsa-aes-sha1":                             {"azure", ec, key, kid, ""},
+		"--wrapping-algorithm RSAES_OAEP_SHA_1":               {"aws", aes, key, id, ""},
+		"--wrapping-algorithm RSA_AES_KEY_WRAP_SHA_1":         {"aws", ec, key, id, ""},
+		"--import-method rsa-oaep-3072-sha1-aes-256":          {"google", aes, key, job, ""},
+		"rsa-oaep-3072-sha256-aes-256 --protection-level hsm": {"google", ec, key, job, hsm.FormRSASHA1},
+		"only in the form rsa-aes-sha1":                       {"azure", ec, key, kid, ""},
 	} {
 		if p, err := a.prepare(); err != nil || !strings.Contains(p.Alternative(), want) {
 			t.Errorf("want %q, got %q, %v", want, p.Alternative(), err)

@@ -72,6 +72,7 @@ func TestScripts(t *testing.T) {
 			"exits":   exits,
 			"cluster": steer,
 			"mode":    mode,
+			"der":     strictDER,
 			"same":    same,
 			"many":    many,
 			"edit":    edit,

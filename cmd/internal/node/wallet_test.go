@@ -25,7 +25,7 @@ func etherPerDay(limit int) fsm.WalletRules {
 func (w *world) createWallet(p *process, name fsm.KeyName, limit int) {
 	w.t.Helper()
 	spec := wallet.Spec{Chain: fsm.Ethereum, Rules: etherPerDay(limit)}
-	_, err := p.vault.Keys.CreateWallet(w.ctx(), w.admin, request(), vault.NewKey{Name: name}, spec, "", nil)
+	_, err := p.vault.Keys.CreateWallet(w.ctx(), w.admin, request(), vault.NewKey{Name: name}, spec, vault.Wrapped{})
 	w.must(err)
 }
 

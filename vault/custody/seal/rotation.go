@@ -200,6 +200,7 @@ type pass struct {
 	generation uint32
 	others     []fsm.NodeID // that have the new master, and answer
 	batch      []hsm.WrappedKey
+	former     []hsm.WrappedKey // the same keys before they were rewrapped
 	bytes      int
 	stuck      error // of the first key that could not be rewrapped
 }
@@ -237,6 +238,7 @@ func (p *pass) add(ctx context.Context, old hsm.WrappedKey) error {
 		p.skip(old, err)
 		return nil
 	}
+	p.former = append(p.former, old)
 	p.batch, p.bytes = append(p.batch, w), p.bytes+len(w.Blob)+len(w.Binding.PublicKey)
 	if len(p.batch) < fsm.MaxRewrapped && p.bytes < batchBytes {
 		return nil
@@ -259,7 +261,7 @@ func (p *pass) commit(ctx context.Context) error {
 		defer cancel()
 		refused, err := control.Ask[[]int](ctx, p.k.plane, n, kindTry, p.batch)
 		for _, i := range refused {
-			if i >= 0 && i < len(p.batch) {
+			if i >= 0 && i < len(p.batch) && !p.alreadyRejects(ctx, n, p.former[i]) {
 				bad[i] = true
 				p.skip(p.batch[i], fmt.Errorf("the key that this node's HSM rewrapped cannot be unwrapped by the HSM of node %s", n))
 			}
@@ -275,12 +277,30 @@ func (p *pass) commit(ctx context.Context) error {
 			cmd.Versions = append(cmd.Versions, fsm.Rewrapped{Key: fsm.KeyID(w.Binding.KeyID), Version: fsm.Version(w.Binding.Version), Blob: w.Blob, MAC: w.MAC})
 		}
 	}
-	p.batch, p.bytes = nil, 0
+	p.batch, p.former, p.bytes = nil, nil, 0
 	if s := p.k.plane.State(); len(cmd.Versions) == 0 && (s.Rotation().Begun != 0 || s.Rotation().Left(s) > 0) { // a catalog without keys needs an entry, too
 		return nil
 	}
 	cmd.Signature = ed25519.Sign(*p.signer.Load(), cmd.Message())
 	return p.k.plane.Tell(ctx, cmd)
+}
+
+// alreadyRejects reports whether a node's HSM also rejects a key as it is stored now. Such a node loses nothing when
+// the key is rewrapped, so it must not hold up the rotation.
+func (p *pass) alreadyRejects(ctx context.Context, n fsm.NodeID, stored hsm.WrappedKey) bool {
+	rejects, _ := p.k.Rejects(ctx, n, stored) // without an answer, the key waits for the next pass
+	if rejects {
+		p.k.log.Warn("a node's HSM rejects a key both before and after rewrapping; only other nodes can use the key",
+			"peer", n, "key_id", stored.Binding.KeyID, "version", stored.Binding.Version)
+	}
+	return rejects
+}
+
+// Rejects has a node's HSM open a wrapped key, and reports whether it finds the key invalid. An HSM that lacks the
+// algorithm does not reject the key. An error means that the node could not try it.
+func (k *Keeper) Rejects(ctx context.Context, n fsm.NodeID, w hsm.WrappedKey) (bool, error) {
+	refused, err := control.Ask[[]int](ctx, k.plane, n, kindTry, []hsm.WrappedKey{w})
+	return err == nil && len(refused) > 0, err
 }
 
 // try returns the places of the keys that this node's HSM takes for damaged.

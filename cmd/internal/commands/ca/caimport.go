@@ -245,7 +245,8 @@ func (ca *existingCA) importKey(ctx context.Context, e *cli.Env, c *client.Clien
 	if err != nil {
 		return err
 	}
-	_, err = c.ImportKey(ctx, &vaultpb.ImportKeyRequest{RequestId: e.Flags.RequestID, ImportKey: id, Wrapped: wrapped, Key: &ca.key})
+	reply, err := c.ImportKey(ctx, &vaultpb.ImportKeyRequest{RequestId: e.Flags.RequestID, ImportKey: id, Wrapped: wrapped, Key: &ca.key})
+	e.Warn(reply.GetWarnings())
 	return err
 }
 

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,7 +38,7 @@ func keyExport(e *cli.Env) *cobra.Command {
 	s.StringVar(&x.req.Destination, "destination", "",
 		"with --for, the `id` of the AWS key, Azure key exchange key or Google import job (default: from the file in --to)")
 	s.StringVar(&x.req.Form, "form", "", "wrapping `method`: "+strings.Join(hsm.ExportFormNames(), ", ")+
-		" (default: chosen by the type of the recipient's key, or by --for)")
+		" (default: chosen by the file in --to, or by --for)")
 	fingerprintFlag(c, &x.fingerprint)
 	versionFlag(e, c, &x.req.Version, "key version; 0 means the primary version, or the newest that the same AWS key was sent before")
 	cli.Complete(c, "for", cloudimport.Names()...)
@@ -58,18 +59,23 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	case req.GetDestination() != "":
 		return cli.BadArgument("--destination needs --for", "")
 	}
-	if req.Recipient, err = x.recipient(); err != nil {
+	recipient, err := x.recipient(form)
+	if err != nil {
 		return err
 	}
-	if _, err := hsm.ParseRecipient(req.GetRecipient(), form); err != nil { // mistakes are found here, where the file is
-		return cli.BadArgument(err.Error(), "an RSA key of at least 3072 bits, or a P-256 key")
-	}
+	req.Recipient, req.Form = recipient.To.PublicKey(), string(recipient.To.Form())
 	if err := compared(e, cmd.Context(), req.GetRecipient(), x.to, x.fingerprint); err != nil {
 		return err
 	}
 	reply, err := c.ExportKey(cmd.Context(), req)
 	if err != nil {
-		return ifUnsupported(err, "--form with the form that the device has, and an RSA key in --to; tell the recipient which form it is")
+		return ifUnsupported(err, "--form with the form that the device has, and an RSA key in --to; tell the recipient which form it is, "+
+			"or create the other cluster's import key with that --form")
+	}
+	if recipient.Algorithm == "" {
+		e.Warn(reply.GetWarnings())
+	} else if err := appendPublicKey(cmd.Context(), c, reply); err != nil { // the export may have used up an approval
+		e.Say("warning: the device needs the public key, which could not be read (%v); append it to the output as PEM", err)
 	}
 	if err := deliver(e, cmd, reply, "wrapped", reply.GetWrapped(), x.out); err != nil {
 		return err
@@ -80,17 +86,40 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	return nil
 }
 
-// recipient reads the public key of an export without --for.
-func (x *export) recipient() ([]byte, error) {
+// recipient reads the public key of an export without --for. The file may be another cluster's import key, which says
+// how to wrap.
+func (x *export) recipient(form hsm.Form) (k cli.ImportKey, err error) {
 	file, err := x.env.ReadInput(x.to, cloudimport.MaxDownload, "")
 	if err != nil {
-		return nil, err
+		return k, err
 	}
 	spki, err := cli.ParsePublicKey(file, "the recipient's")
 	if cloud := cloudimport.From(file); err != nil && cloud != "" {
-		return nil, cli.BadArgument(x.to+" is a wrapping key from "+cloud.Title(), "the same command with --for "+string(cloud))
+		return k, cli.BadArgument(x.to+" is a wrapping key from "+cloud.Title(), "the same command with --for "+string(cloud))
+	} else if err != nil {
+		return k, err
 	}
-	return spki, err
+	if k, err = cli.ParseImportKey(file); err == nil && form != "" {
+		if k.StatesForm && form != k.To.Form() {
+			return k, cli.BadArgument(fmt.Sprintf("the import key in %s takes only the form %s", x.to, k.To.Form().Name()),
+				"the same command without --form")
+		}
+		k.To, err = hsm.ParseRecipient(spki, form)
+	}
+	if err != nil {
+		return k, cli.BadArgument(err.Error(), "an RSA key of at least 3072 bits, or a P-256 key")
+	}
+	return k, nil
+}
+
+// appendPublicKey completes an export for a device, if that cannot compute the public key itself.
+func appendPublicKey(ctx context.Context, c *client.Client, reply *vaultpb.ExportKeyReply) error {
+	if hsm.NeedsPublicKey(hsm.Algorithm(reply.GetAlgorithm()), reply.GetWrapped()) == nil {
+		return nil
+	}
+	public, err := c.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: reply.GetKey(), Version: reply.GetVersion()})
+	reply.Wrapped = append(reply.Wrapped, public.GetPem()...)
+	return err
 }
 
 // ifUnsupported adds advice to the error of an export for which no HSM has the form.
@@ -189,9 +218,7 @@ func (x *export) deliverForCloud(plan cloudimport.Plan, files cloudimport.Files,
 	if reply.GetCloud() == "" {
 		e.Say("warning: the node is of release 0.3 or earlier, and has recorded the wrapping key's fingerprint but not the destination")
 	}
-	for _, warning := range plan.Warnings() {
-		e.Say("warning: %s", warning)
-	}
+	e.Warn(append(plan.Warnings(), reply.GetWarnings()...))
 	if err := written(e, result, int64(len(file)), files.Wrapped); err != nil || e.Structured() {
 		return err
 	}

@@ -110,9 +110,11 @@ func keyImport(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := e.Show(c.ImportKey(cmd.Context(), req)); err != nil {
+		reply, err := c.ImportKey(cmd.Context(), req)
+		if err := e.Show(reply, err); err != nil {
 			return err
 		}
+		e.Warn(reply.GetWarnings())
 		if family := hsm.Algorithm(key.GetAlgorithm()).Family(); public == "" && (family == hsm.FamilyCipher || family == hsm.FamilyDecrypt) {
 			e.Say("keep the original key until you have re-encrypted its data: conclave decrypt reads only Conclave's own ciphertexts, and " +
 				"RSA-OAEP with SHA-256 from other programs")

@@ -1,0 +1,70 @@
+package vault
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/control"
+)
+
+// receive turns wrapped material into what an import commits. Every import of a private or secret key passes here.
+func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported, error) {
+	q.ImportKey, q.Wrapped, q.Form = w.ImportKey, w.Bytes, w.Form
+	made, err := ks.askHolder(ctx, q)
+	if err != nil || made.storedIn(ks.plane.State(), q.Name) { // a repeated request keeps its first outcome
+		return made, err
+	}
+	warnings, err := ks.tryOnOthers(ctx, made, q.Algorithm)
+	if w.Warnings != nil {
+		*w.Warnings = warnings
+	}
+	return made, err
+}
+
+// tryOnOthers opens imported material on the nodes that did not unwrap it, because HSMs differ in what they accept.
+// Only a rejection is an error. A node that cannot try the material gives a warning, so an outage stops no import.
+func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorithm) (warnings []string, err error) {
+	m := made.Material
+	key := hsm.WrappedKey{Blob: m.Blob, MAC: m.MAC, Binding: hsm.Binding{
+		ClusterID: ks.plane.ClusterID(), KeyID: string(made.ID), Version: uint32(made.Version), Algorithm: alg,
+		Generation: m.Generation, PublicKey: m.PublicKey, Exportable: m.Exportable,
+	}}
+	type trial struct {
+		node     fsm.Node
+		rejected bool
+		err      error
+	}
+	trials := control.AskAll(ctx, ks.plane, ks.plane.State(), func(ctx context.Context, n fsm.Node) trial {
+		if n.ID == holderOf(made.From) || n.Witness || n.RemovedAt != 0 {
+			return trial{}
+		}
+		rejected, err := ks.seal.Rejects(ctx, n.ID, key)
+		if has := n.Device.Algorithms; err == nil && len(has) > 0 && !slices.Contains(has, string(alg)) {
+			err = fmt.Errorf("its HSM lacks %s", alg)
+		}
+		return trial{n, rejected, err}
+	})
+	for _, t := range trials {
+		if t.rejected {
+			return nil, rejectedImport(t.node, alg)
+		}
+		if t.err != nil {
+			warnings = append(warnings,
+				fmt.Sprintf("node %s could not try the key, and may be unable to use it: %v", t.node.ID, t.err))
+		}
+	}
+	return warnings, nil
+}
+
+func rejectedImport(by fsm.Node, alg hsm.Algorithm) error {
+	hint := ""
+	if strings.HasPrefix(string(alg), "rsa-") {
+		hint = "; an RSA key needs two distinct primes of equal length"
+	}
+	return fmt.Errorf("%w: the HSM of node %s (%s) rejects the material as a key for %s, so nothing was imported and "+
+		"the import key is spent%s", hsm.ErrInput, by.ID, by.Device.HSM, alg, hint)
+}
