@@ -52,7 +52,8 @@ func (o *Store) Decrypt(ctx context.Context, c policy.Principal, ref string, m M
 		return Ciphered{}, o.ifPermitted(ctx, c, fsm.OpObjectDecrypt, ref, err)
 	}
 	input := &guard.Input{Data: slices.Concat(m.IV, m.Data)}
-	return o.cipher(ctx, guard.Request{Caller: c, Op: fsm.OpObjectDecrypt, Bytes: uint64(len(m.Data)), Input: input}, ref, m.Mode, m.decrypt)
+	req := guard.Request{Caller: c, Op: fsm.OpObjectDecrypt, Bytes: uint64(len(m.Data)), Input: input}
+	return o.cipher(ctx, req, ref, m.Mode, m.decrypt)
 }
 
 // ifPermitted returns what is wrong with a request only to a caller who may make it. Any other caller is refused.
