@@ -67,6 +67,13 @@ func (f Fitness) relieves(leader Fitness) bool {
 	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
 }
 
+// backsRelief reports whether the node counts towards the majority of an unfit leader's successor. A new leader needs
+// new connections, and so working devices. If its majority needs a disk as slow as the leader's, every commit still
+// waits, and a successor of release 0.4 times out before it gets that vote.
+func (f Fitness) backsRelief(leader Fitness) bool {
+	return !f.DeviceFails && (f.grade() < leader.grade() || muchFaster*f.DiskLatency < leader.DiskLatency)
+}
+
 // Fitness returns this node's own.
 func (n *Node) Fitness() Fitness {
 	f := n.parts.fitness()

@@ -74,6 +74,19 @@ func TestFitnessMovesTheLeadershipOnlyWhereThatHelps(t *testing.T) {
 			w.kill("n3")
 			devices(time.Minute, k["n1"])
 		}},
+		"the quorum needs the slow disk": {leader: "n1", fault: func(w *world, _ keys) {
+			w.kill("n3")
+			disks(w, 90*time.Second, 300*ms, 0, 0)
+		}},
+		"the quorum needs one of two slow disks": {leader: "n1", fault: func(w *world, _ keys) {
+			disks(w, 90*time.Second, 300*ms, 300*ms, 0)
+		}},
+		"the quorum needs the slow disk no longer": {handovers: 1, fault: func(w *world, _ keys) {
+			w.stop("n3")
+			disks(w, time.Minute, 300*ms, 0, 0)
+			w.start("n3")
+			disks(w, time.Minute, 300*ms, 0, 0)
+		}},
 		"the fittest takes over": {handovers: 1, leader: "n3", fault: func(w *world, _ keys) {
 			disks(w, 30*time.Second, 0, 200*ms, 0)
 			disks(w, time.Minute, 3000*ms, 200*ms, 0)
@@ -148,4 +161,26 @@ func TestFitnessMovesTheLeadershipOnlyWhereThatHelps(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAPreferredNodeWaitsWhileTheQuorumNeedsASlowLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	inWorld(t, func(t *testing.T, w *world) {
+		first := w.form(3)
+		w.tune = func(c *cluster.Config) { c.PreferLeader = c.ID == "n2" }
+		w.stop("n2")
+		clustertest.SlowDisk(first.storage, 300*time.Millisecond)
+		time.Sleep(time.Minute) // of the bubble's clock
+		w.start("n2")
+		time.Sleep(4 * time.Second) // too short for a handover
+		w.kill("n3")
+		time.Sleep(time.Minute)
+		if !first.IsLeader() {
+			t.Error("n1 has handed over")
+		}
+		clustertest.SlowDisk(first.storage, 0)
+		w.within(2*time.Minute, "n2 leads", w.nodes["n2"].IsLeader)
+	})
 }

@@ -105,6 +105,13 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 		return nil
 	}
 	standings, voters, fitness := n.standings(table), n.Voters(), n.MemberFitness()
+	others := slices.DeleteFunc(slices.Clone(voters), func(id NodeID) bool {
+		_, answers := fitness[id]
+		return !answers || id == n.cfg.ID
+	})
+	if fitness[n.cfg.ID].DiskSlow && len(others) <= len(voters)/2 {
+		return nil // the election would wait for this disk: see backsRelief
+	}
 	var mu sync.Mutex
 	found := map[NodeID]candidacy{}
 	best := own + 1
@@ -148,8 +155,7 @@ func (s *handover) relief(own Fitness) (fit []NodeID) {
 	for _, id := range voters {
 		r, votes := reports[id], 1
 		for other := range r.Hears {
-			// A new leader needs new connections. Without a majority that can make them, a handover would end all service.
-			if slices.Contains(voters, other) && !reports[other].Fitness.DeviceFails {
+			if slices.Contains(voters, other) && reports[other].Fitness.backsRelief(own) {
 				votes++
 			}
 		}

@@ -115,7 +115,7 @@ func TestACommandThatPanics(t *testing.T) {
 	ask := []string{"recover", "--config", survivor.config(), "--reason", "a bug", "--out", "request.txt"}
 	operator.refuses(t, 1, "--stop-before "+index, ask...)
 	operator.refuses(t, 2, "at least 1", append(ask, "--stop-before", "0")...)
-	operator.refuses(t, 2, "complete", append(ask, "--stop-before", index, "--complete")...)
+	operator.refuses(t, 2, "must be held", append(ask, "--stop-before", index, "--complete")...)
 	operator.ok(t, append(ask, "--stop-before", index)...)
 
 	g := c.guided(t, manualtest.Open(t, "recovery.md#entry-panics"),

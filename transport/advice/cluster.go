@@ -75,11 +75,13 @@ func Sealed(n *vaultpb.NodeStatus) bool {
 	return n.GetSealed() && answered && n.GetStanding() != fsm.StandingWitness.String()
 }
 
-// sealedNodes are those that answer, could use keys, and wait for custodians.
+// sealedNodes are those that answer, could use keys, and wait for custodians. Unsealing does not help a node whose
+// history differs.
 func sealedNodes(s *vaultpb.StatusReply) []string {
 	var all []string
 	for _, n := range s.GetNodes() {
-		if Sealed(n) && n.GetInRoster() {
+		differs := func(a *vaultpb.Alert) bool { return a.GetName() == alert.TreeDiffers && a.GetNode() == n.GetId() }
+		if Sealed(n) && n.GetInRoster() && !slices.ContainsFunc(s.GetAlerts(), differs) {
 			all = append(all, n.GetId())
 		}
 	}

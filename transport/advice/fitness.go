@@ -1,6 +1,9 @@
 package advice
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
@@ -36,4 +39,50 @@ func Unfit(n *vaultpb.NodeStatus) string {
 // that is only slow allows both.
 func dependable(n *vaultpb.NodeStatus) bool {
 	return !n.GetFitness().GetDeviceFails() && !n.GetFitness().GetDiskStalled()
+}
+
+// StandingWithFitness is a node's standing for people to read. Programs get the two in separate fields.
+func StandingWithFitness(n *vaultpb.NodeStatus) string {
+	switch f := n.GetFitness(); {
+	case f.GetDeviceFails():
+		return n.GetStanding() + ", HSM failing"
+	case f.GetDiskSlow():
+		return n.GetStanding() + ", disk slow"
+	}
+	return n.GetStanding()
+}
+
+// knowsFitness reports whether a node measures its fitness and passes on that of others. Both began with the release
+// that understands feature level 4, whatever the cluster's level is.
+func knowsFitness(n *vaultpb.NodeStatus) bool { return n.GetUnderstands() >= 4 }
+
+// FitnessSources returns the addresses of the upgraded nodes, if the status comes from a node that leaves fitness out.
+func FitnessSources(s *vaultpb.StatusReply) (addresses []string) {
+	if knowsFitness(nodeNamed(s, s.GetNode())) {
+		return nil
+	}
+	for _, n := range s.GetNodes() {
+		if knowsFitness(n) && n.GetAddr() != "" {
+			addresses = append(addresses, n.GetAddr())
+		}
+	}
+	return addresses
+}
+
+// UncheckedFitness returns a warning if CanRestart counts voters whose fitness the status cannot have, or "".
+func UncheckedFitness(s *vaultpb.StatusReply, id string) string {
+	if sources := FitnessSources(s); len(sources) > 0 {
+		return fmt.Sprintf("could not check any disk or HSM, because node %s runs an older release; "+
+			"use --addr to ask an upgraded node (%s)", s.GetNode(), strings.Join(sources, ", "))
+	}
+	var old []string
+	for _, n := range s.GetNodes() {
+		if n.GetId() != id && n.GetVoter() && n.GetRole() != "unreachable" && !knowsFitness(n) {
+			old = append(old, n.GetId())
+		}
+	}
+	if len(old) == 0 {
+		return ""
+	}
+	return "could not check the disks and HSMs of nodes that run an older release: " + strings.Join(old, ", ")
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -226,5 +227,49 @@ func TestCanRestartWeighsFitness(t *testing.T) {
 		if caveat := advice.RestartCaveat(s, "2"); err == nil && (caveat != "") != c.caveat {
 			t.Errorf("%s: the caveat is %q", name, caveat)
 		}
+	}
+}
+
+func TestCanRestartSaysWhatItCouldNotCheck(t *testing.T) {
+	for name, c := range map[string]struct {
+		levels           [3]uint32 // node 0 answers, and node 2 is to restart
+		sources, warning string
+	}{
+		"all are new":            {levels: [3]uint32{4, 4, 4}},
+		"the last one to go":     {levels: [3]uint32{4, 4, 3}},
+		"an old voter is needed": {levels: [3]uint32{4, 3, 3}, warning: "older release: 1"},
+		"all are old":            {levels: [3]uint32{3, 3, 3}, warning: "older release: 0, 1"},
+		"an old node answers":    {levels: [3]uint32{3, 4, 4}, sources: "host1 host2", warning: "--addr"},
+	} {
+		s := healthyPods(3).status()
+		s.Node = "0"
+		for i, n := range s.GetNodes() {
+			n.Understands, n.Addr = c.levels[i], "host"+n.GetId()
+		}
+		sources, warning := strings.Join(advice.FitnessSources(s), " "), advice.UncheckedFitness(s, "2")
+		if sources != c.sources || (warning == "") != (c.warning == "") || !strings.Contains(warning, c.warning) {
+			t.Errorf("%s: asks %q, and warns %q", name, sources, warning)
+		}
+	}
+}
+
+func TestASickNodeIsNotShownAsPlainlyServing(t *testing.T) {
+	for want, f := range map[string]*vaultpb.NodeFitness{
+		"serving": nil, "serving, HSM failing": {DeviceFails: true}, "serving, disk slow": {DiskSlow: true},
+	} {
+		if got := advice.StandingWithFitness(&vaultpb.NodeStatus{Standing: "serving", Fitness: f}); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestNobodyIsToldToUnsealANodeWhoseHistoryDiffers(t *testing.T) {
+	s := healthyPods(3).status()
+	s.RosterVersion, s.Alerts = 1, []*vaultpb.Alert{{Name: "tree-differs", Node: "0"}}
+	for _, n := range s.GetNodes()[:2] {
+		n.InRoster, n.Sealed, n.Standing = true, true, "sealed"
+	}
+	if got := advice.Warnings(s, time.Now()); !strings.HasPrefix(got[0], "sealed: 1;") {
+		t.Errorf("the warnings: %q", got)
 	}
 }

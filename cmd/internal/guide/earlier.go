@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
@@ -38,7 +39,8 @@ func (g *Guide) readRequest(ctx context.Context) error {
 	running := err == nil && g.asked(report.Begun)
 	mark, err := os.Stat(g.path(finishedFile))
 	finished := err == nil
-	differs := r.Node().ID != g.cfg.Member().ID || r.Begin.Reason != g.options.Reason || r.Begin.Complete != g.options.Complete
+	differs := r.Node().ID != g.cfg.Member().ID || !recovery.HasReason(r.Begin, g.options.Reason) ||
+		r.Begin.Complete != g.options.Complete
 	made := fmt.Errorf("it was made on node %s with --reason %q --complete=%t", r.Node().ID, r.Begin.Reason, r.Begin.Complete)
 	switch {
 	case finished && running:

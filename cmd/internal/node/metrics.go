@@ -118,8 +118,10 @@ func (n *node) gauges(p metrics.Scrape) {
 // fitnessGauges cover the other members too, because a node whose HSM fails cannot be scraped.
 func (n *node) fitnessGauges(p metrics.Scrape) {
 	for id, f := range n.cluster.MemberFitness() {
-		p.Gauge("conclave_member_fsync_seconds", "Time of an fsync on a member's disk, over the last half minute; 0 if unknown.",
-			f.DiskLatency.Seconds(), "member", string(id))
+		if f.DiskLatency > 0 {
+			p.Gauge("conclave_member_fsync_seconds", "Time of an fsync on a member's disk, over the last half minute; absent if unknown.",
+				f.DiskLatency.Seconds(), "member", string(id))
+		}
 		for part, is := range map[string]bool{"disk": f.DiskSlow, "hsm": f.DeviceFails, "link": f.FaultyLinks > 0} {
 			p.Flag("conclave_member_unfit", "1 if a member's disk is slow, its HSM fails, or one of its links is faulty.",
 				is, "member", string(id), "part", part)

@@ -392,6 +392,13 @@ func TestARecoveryStopsBeforeAnEntry(t *testing.T) {
 		if !slices.ContainsFunc(listed, suspends) || listed[0].Index != index || listed[0].Fields != nil {
 			t.Errorf("the dropped entries: %+v", listed)
 		}
+		counts := fmt.Sprintf("on purpose: %d from entry %d on, of which 1 may", len(listed), index)
+		if !strings.Contains(r.Begin.Reason, counts) || !recovery.HasReason(r.Begin, "a bug") || recovery.HasReason(r.Begin, "a") {
+			t.Errorf("the custodians read %q", r.Begin.Reason)
+		}
+		if _, err := s.Request(strings.Repeat("x", fsm.MaxReason), false); err == nil {
+			t.Error("a reason that leaves no room for the counts is accepted")
+		}
 		signed, err := r.Signed(w.answers(r))
 		w.must(err)
 		w.must(s.Begin(signed))

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
@@ -152,5 +154,32 @@ func (w *world) outlast(part sickPart, leads bool, r *rand.Rand) {
 	w.within(6*time.Minute, "the alert clears, and all nodes sign", func() bool {
 		time.Sleep(time.Second)
 		return !slices.ContainsFunc(w.live(), func(p *process) bool { return named(p.alerts.Raised()) || !w.signs(p, "k") })
+	})
+}
+
+// TestAnUnknownFsyncHasNoMetric uses that a healthy disk takes no virtual time, so its node reports none, like release 0.4.
+func TestAnUnknownFsyncHasNoMetric(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		n1 := w.unsealed(1)
+		exported := func() (found bool) {
+			scrape := make(chan prometheus.Metric, 16)
+			n1.fitnessGauges(scrape)
+			close(scrape)
+			for m := range scrape {
+				found = found || strings.Contains(m.Desc().String(), "conclave_member_fsync_seconds")
+			}
+			return found
+		}
+		if exported() {
+			t.Error("an unknown time is exported")
+		}
+		w.slowDisk("n1", time.Millisecond)
+		w.within(time.Minute, "the measured time is exported", exported)
+		w.slowDisk("n1", 0)
+		time.Sleep(time.Second) // of the bubble's clock: the last slow write ends
 	})
 }

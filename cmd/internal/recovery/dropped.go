@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/replica"
@@ -24,6 +25,36 @@ type DroppedEntry struct {
 
 func (Dropped) event() {}
 
+// Restricts reports whether the command may have restricted something.
+func (e DroppedEntry) Restricts() bool { return e.Action.Deed().Has(fsm.Restricts) }
+
+// droppedMark separates the operator's reason from the note about dropped entries.
+const droppedMark = " -- Known log entries are dropped on purpose: "
+
+// disclose adds the counts to the operator's reason. Custodians' programs of every release show and sign the reason,
+// which would not hold for a new field of the request.
+func (d Dropped) disclose(reason string) (string, error) {
+	if len(d) == 0 {
+		return reason, nil
+	}
+	restricting := 0
+	for _, e := range d {
+		if e.Restricts() || e.Action == "" {
+			restricting++
+		}
+	}
+	note := fmt.Sprintf("%s%d from entry %d on, of which %d may revoke or restrict", droppedMark, len(d), d[0].Index, restricting)
+	if room := fsm.MaxReason - len(note); len(reason) > room {
+		return "", fmt.Errorf("with --stop-before, --reason may have at most %d bytes; this one has %d", room, len(reason))
+	}
+	return reason + note, nil
+}
+
+// HasReason reports whether an epoch was requested with the given --reason.
+func HasReason(begin fsm.BeginEpoch, reason string) bool {
+	return begin.Reason == reason || strings.HasPrefix(begin.Reason, reason+droppedMark)
+}
+
 // replay applies an entry of the node's log, or lists it as dropped.
 func (s *Survivor) replay(index uint64, entry []byte) error {
 	if index != s.StopBefore && len(s.dropped) == 0 {
@@ -38,7 +69,7 @@ func (s *Survivor) replay(index uint64, entry []byte) error {
 			return
 		}
 		d.Time, d.Actor, d.Action = e.Time, e.Actor, fsm.ActionOf(e.Command)
-		if d.Key = fsm.KeyOf(e.Command); d.Action.Deed().Has(fsm.Restricts) {
+		if d.Key = fsm.KeyOf(e.Command); d.Restricts() {
 			d.Fields = fsm.Words(e.Command)
 		}
 	})
@@ -46,13 +77,17 @@ func (s *Survivor) replay(index uint64, entry []byte) error {
 	return nil
 }
 
+// ErrStopIsIncomplete refuses a recovery that drops entries and declares that nothing was lost.
+var ErrStopIsIncomplete = errors.New(
+	"--stop-before may drop revocations, so the keys must be held: make the request without --complete")
+
 // checkStop says why an epoch cannot begin before StopBefore.
 func (s *Survivor) checkStop(complete bool) error {
 	switch {
 	case s.StopBefore == 0:
 		return nil
 	case complete:
-		return errors.New("--stop-before may drop revocations, so the keys must be held: make the request without --complete")
+		return ErrStopIsIncomplete
 	case len(s.dropped) == 0:
 		return fmt.Errorf("--stop-before %d: this node's log has no command with that index after its latest snapshot, and ends at %d; "+
 			"use the index in the server's error", s.StopBefore, s.remains.Last().Index)

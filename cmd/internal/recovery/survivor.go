@@ -233,6 +233,10 @@ func (s *Survivor) Request(reason string, complete bool) (epoch.Request, error) 
 	if err := s.checkStop(complete); err != nil {
 		return epoch.Request{}, err
 	}
+	reason, err := s.dropped.disclose(reason)
+	if err != nil {
+		return epoch.Request{}, err
+	}
 	state := s.State()
 	self, member := state.Node(s.Self)
 	chain := state.Rosters()

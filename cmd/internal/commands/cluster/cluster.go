@@ -58,6 +58,9 @@ func statusCommand(e *cli.Env) *cobra.Command {
 			if age := advice.BackupAge(reply.GetNodes(), time.Now()); age != "" {
 				e.Say("%s", age)
 			}
+			for _, n := range reply.GetNodes() {
+				n.Standing = advice.StandingWithFitness(n)
+			}
 			return e.Print(reply)
 		}),
 	}

@@ -49,6 +49,9 @@ See conclave help entry-panics.`,
 			if cmd.Flags().Changed("stop-before") && stopBefore == 0 {
 				return kind.New(kind.InvalidArgument, "--stop-before needs the index of a log entry, which is at least 1", nil)
 			}
+			if stopBefore != 0 && complete {
+				return kind.New(kind.InvalidArgument, recovery.ErrStopIsIncomplete.Error(), nil)
+			}
 			g, err := guided.guide(cmd, &draftFlags{file: file}, reason, complete)
 			if err != nil {
 				return err
@@ -86,7 +89,6 @@ See conclave help entry-panics.`,
 	cmd.Flags().BoolVar(&complete, "complete", false, "declare that this node has missed no revocation, so that no keys are held")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	cmd.Flags().Uint64Var(&stopBefore, "stop-before", 0, "drop the log entry with this `index` and all later ones, and hold the keys")
-	cmd.MarkFlagsMutuallyExclusive("stop-before", "complete")
 	guided.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd

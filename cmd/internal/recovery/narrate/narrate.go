@@ -82,13 +82,19 @@ func To(w io.Writer) recovery.Progress {
 }
 
 func dropped(w io.Writer, entries recovery.Dropped) {
-	say(w, "The recovery drops these entries. Repeat their restrictions before you release the keys:")
-	for _, e := range entries {
+	for i, e := range entries {
+		switch i {
+		case 0:
+			say(w, "The recovery drops this entry. Do not repeat it with a build that panics on it; "+
+				"if it restricted keys, leave them held:")
+		case 1:
+			say(w, "It also drops the later entries. Repeat their restrictions before you release the keys:")
+		}
 		line := strings.TrimSpace(fmt.Sprintf("%s %s", cmp.Or(e.Action, "unreadable"), e.Key))
 		if e.Action != "" {
 			line += fmt.Sprintf(" (%s, by %s)", e.Time, e.Actor.Name())
 		}
-		if e.Action.Deed().Has(fsm.Restricts) {
+		if e.Restricts() {
 			line += ", may restrict: " + strings.Join(e.Fields, "; ")
 		}
 		say(w, "  entry %d: %s", e.Index, quote.Line(line)) // the state machine has not validated these texts

@@ -1,0 +1,18 @@
+package narrate
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+func TestTheEntryThatPanicsIsNotToBeRepeated(t *testing.T) {
+	var out strings.Builder
+	dropped(&out, recovery.Dropped{{Index: 7, Action: fsm.ActionSuspend}, {Index: 8, Action: fsm.ActionSuspend}})
+	before, repeat, _ := strings.Cut(out.String(), "Repeat their restrictions")
+	if !strings.Contains(before, "entry 7") || !strings.Contains(repeat, "entry 8") {
+		t.Errorf("the advice:\n%s", &out)
+	}
+}
