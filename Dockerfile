@@ -1,4 +1,4 @@
-# The image of a Conclave node: the static programs conclave and conclave-acme, with no shell, package or file of another project.
+# The image of a Conclave node: the static programs conclave and conclave-acme, and public CA roots. It has no shell or package.
 # Build it with scripts/image.sh, which makes the folder rootfs with the host's Go: a builder stage would need an image with Go in
 # it, and so the network.
 FROM scratch
@@ -14,8 +14,8 @@ LABEL org.opencontainers.image.title="Conclave" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.created="${CREATED}"
 
-# The programs, and the empty /var/lib/conclave, which anybody may write (mode 1777): a new volume takes it over, and the node, whatever
-# user it runs as, makes its own folder of mode 0700 in it.
+# The programs, the roots, and the empty /var/lib/conclave, which anybody may write (mode 1777): a new volume takes it over, and the node,
+# whatever user it runs as, makes its own folder of mode 0700 in it.
 COPY rootfs/ /
 
 # Nobody's number on the host. docker-compose.yml runs it as the user who owns the PIN files.

@@ -172,7 +172,11 @@ up() {
   wait_for 60 "n1 answers" answers
   admit n2
   admit n3
-  wait_for 60 "all three nodes vote" voters 3
+  if [[ $(conclave status --field epoch 2>/dev/null) -gt 1 ]]; then # after a recovery, nodes vote only once custodians admit them
+    for node in n2 n3; do wait_for 60 "$node joins" member "$node"; done
+  else
+    wait_for 60 "all three nodes vote" voters 3
+  fi
   say "three nodes run, sealed. Next:  . $(printf %q "$CONCLAVE_HOME/env.sh")   and the ceremonies: conclave help containers"
 }
 

@@ -49,6 +49,7 @@ func deps() cli.Deps {
 		Commands: commands.With(func(env *cli.Env) []*cobra.Command {
 			all := []*cobra.Command{
 				server.InitCommand(), server.Command(version.String()), server.HealthCommand(env), server.RecoverCommand(), server.RestoreCommand(env), server.LogKeyCommand(), dev.Command(), dev.RehearseCommand(), server.HSMCommand(env), bench.Command(env),
+				server.FilesCommand(),
 				custody.CustodianCommand(env), custody.UnsealCommand(env),
 				custody.CeremonyCommand(env, backups.RetireCommand(env), custody.HostCommand(env)),
 				doctor.Command(env), backups.Command(env), migrate.Command(env), server.JoinCommand(env),

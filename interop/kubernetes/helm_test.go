@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -126,10 +127,47 @@ func TestTheChartIsValid(t *testing.T) {
 	for args, want := range map[string]string{
 		"keys --set replicas=2": "replicas", "keys --set replica=3": "replica", "keys --set config.node=n1": "node", "keys --set config.hsm.pin.file=x": "pin",
 		"keys --set restartAfterSeconds=5": "restartAfterSeconds", "keys --set datacenters={a}": "one for each", strings.Repeat("k", 50): "shorter name",
-		"keys --set apiNames.extra={vault:7443}": "extra",
+		"keys --set apiNames.extra={vault:7443}": "extra", "keys --set nodeConfig.n1.witness=true": "no pod n1",
 	} {
 		if said := s.Refuses(t, "helm template "+args+" "+chart); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", args, said)
+		}
+	}
+}
+
+// TestAnUpgradeEnablesNothing also renders the chart without its newer values, as "helm upgrade --reuse-values" does.
+func TestAnUpgradeEnablesNothing(t *testing.T) {
+	t.Parallel()
+	s := rig.NewShell(t)
+	s.Install(t, "helm")
+	for _, values := range []string{"", " --set backups=null,user=null,stopDelaySeconds=null,nodeConfig=null,extraEnv=null"} {
+		objects := decode(t, s.Run(t, "helm template conclave --kube-version 1.30.0 "+chart+values))
+		set, settings := all[*appsv1.StatefulSet](objects)[0].Spec, all[*corev1.ConfigMap](objects)
+		pod := set.Template.Spec
+		if len(set.VolumeClaimTemplates) != 1 || *pod.SecurityContext.RunAsUser != 65532 {
+			t.Errorf("%q changes the claims or the user: %v", values, set)
+		}
+		if settings[1].Name != "conclave" || !maps.Equal(settings[0].Data, settings[1].Data) {
+			t.Errorf("%q leaves the pods of chart 0.4 without their settings: %v", values, settings)
+		}
+		if delay := pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; delay == 0 || *pod.TerminationGracePeriodSeconds != delay+30 {
+			t.Errorf("%q leaves a pod no time to stop: %v", values, pod)
+		}
+	}
+}
+
+func TestTheNotesWarnAboutBackups(t *testing.T) {
+	t.Parallel()
+	s := rig.NewShell(t)
+	s.Install(t, "helm")
+	for values, want := range map[string]string{
+		"backups.enabled=true":  "",
+		"backups.enabled=false": "no node makes backups",
+		"nodeConfig.conclave-1.backup.directory=/var/lib/conclave": "backup.directory of conclave-1 is on its data volume",
+	} {
+		_, warning, warns := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client --set "+values), "WARNING: ")
+		if warns != (want != "") || !strings.HasPrefix(warning, want) {
+			t.Errorf("%s: the warning is %q, want %q", values, warning, want)
 		}
 	}
 }
@@ -160,6 +198,9 @@ type release struct {
 	domain string // of the pods' names
 	api    string // where the first pod's port for clients is published
 	rolls  bool   // the controller deletes the pods of an old revision
+
+	copyOut string   // the page's commands that fetch the backups
+	pruned  []string // the ConfigMaps that Helm deletes unless the next revision has them
 }
 
 // install takes what Helm has rendered.
@@ -167,7 +208,13 @@ func (r *release) install() {
 	manifest, err := os.ReadFile(filepath.Join(r.dir, "manifest.yaml"))
 	must(r.t, err)
 	objects := decode(r.t, string(manifest))
+	for _, name := range r.pruned {
+		must(r.t, os.RemoveAll(filepath.Join(r.dir, "configmaps", name)))
+	}
 	for _, m := range all[*corev1.ConfigMap](objects) {
+		if m.Annotations["helm.sh/resource-policy"] != "keep" {
+			r.pruned = append(r.pruned, m.Name)
+		}
 		must(r.t, os.MkdirAll(filepath.Join(r.dir, "configmaps", m.Name), 0o700))
 		for key, text := range m.Data {
 			must(r.t, os.WriteFile(filepath.Join(r.dir, "configmaps", m.Name, key), []byte(text), 0o600))
@@ -181,6 +228,9 @@ func (r *release) install() {
 	}
 	if r.domain == "" || set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement {
 		r.t.Fatal("pods that are not ready would have no names, or would keep the next from starting")
+	}
+	if c := set.Spec.Template.Spec.SecurityContext; c.RunAsUser == nil && c.FSGroup == nil { // as OpenShift assigns them
+		c.RunAsUser, c.RunAsGroup, c.FSGroup = new(int64(54321)), new(int64(0)), new(int64(54321))
 	}
 	r.pods, r.rolls = podsOf(set), set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType
 	r.syncAll()
@@ -203,22 +253,33 @@ func (r *release) alive(ready bool, pods ...*corev1.Pod) {
 	for _, pod := range pods {
 		c := pod.Spec.Containers[0]
 		rig.Eventually(r.t, "the start of "+pod.Name, func() error { return r.probe(pod, c.StartupProbe) })
-		must(r.t, r.probe(pod, c.LivenessProbe))
-		if ready {
-			rig.Eventually(r.t, pod.Name+" to be ready", func() error { return r.probe(pod, c.ReadinessProbe) })
-		} else if exit, ok := errors.AsType[*exec.ExitError](r.probe(pod, c.ReadinessProbe)); !ok || exit.ExitCode() != 6 && exit.ExitCode() != 7 {
-			r.t.Fatalf("%s should not be ready: %v", pod.Name, exit)
-		}
+		rig.Eventually(r.t, pod.Name+" to be alive", func() error { return r.probe(pod, c.LivenessProbe) })
+		rig.Eventually(r.t, "the readiness of "+pod.Name, func() error { // on a busy machine, a probe can time out
+			err := r.probe(pod, c.ReadinessProbe)
+			if !ready && err == nil {
+				r.t.Fatalf("%s should not be ready", pod.Name)
+			}
+			if exit, ok := errors.AsType[*exec.ExitError](err); !ready && ok && (exit.ExitCode() == 6 || exit.ExitCode() == 7) {
+				return nil
+			}
+			return err
+		})
 	}
 }
 
 // waits wants a pod that has no cluster to run on, and never to be killed for that.
 func (r *release) waits(pod *corev1.Pod) {
 	r.t.Helper()
-	rig.Eventually(r.t, pod.Name+" to wait", func() error { return says("it waits for conclave init")(try("docker", "logs", r.id+"-"+pod.Name)) })
+	r.logs(pod, "it waits for conclave init")
 	if startup := pod.Spec.Containers[0].StartupProbe; r.probe(pod, startup) == nil || startup.FailureThreshold != math.MaxInt32 {
 		r.t.Fatalf("%s counts as started, or has only some time for it", pod.Name)
 	}
+}
+
+// logs waits until the pod has logged a text.
+func (r *release) logs(pod *corev1.Pod, text string) {
+	r.t.Helper()
+	rig.Eventually(r.t, "the log of "+pod.Name, func() error { return says(text)(try("docker", "logs", r.id+"-"+pod.Name)) })
 }
 
 func says(want string) func(string, error) error {
@@ -241,18 +302,16 @@ conclave ceremony generate --identity bob.key --passphrase-file phrase --roster 
 wait $alice`
 )
 
-func TestTheChartRuns(t *testing.T) {
-	t.Parallel()
+// installed follows the page's installation with more flags for Helm. The key k has encrypted "hello" into the file sealed.
+func installed(t *testing.T, flags string) (*release, *rig.Shell, *rig.Page) {
+	t.Helper()
 	r, s := &release{kubelet: newKubelet(t)}, rig.NewShell(t)
 	r.api = fmt.Sprint("127.0.0.1:", rig.Port(t))
 	testdata, err := filepath.Abs("testdata")
 	must(t, err)
 	s.Run(t, fmt.Sprintf(`export KUBE=%s KUBE_ID=%s REAL_HELM=%s PATH="%s:%[1]s/bin:$PATH"`, r.dir, r.id, rig.Tool(t, "helm"), testdata))
-	page := s.Page(t, "containers.md#helm", "scripts/package/helm", chart, "registry.example/conclave", r.id, "127.0.0.1:7443", r.api)
-	decrypts := func() {
-		t.Helper()
-		must(t, says("hello")(s.Try("conclave decrypt k --in sealed --out -")))
-	}
+	page := s.Page(t, "containers.md#helm", "scripts/package/helm", chart+" "+flags, "registry.example/conclave", r.id,
+		"127.0.0.1:7443", r.api)
 
 	page.Next("helm install")
 	r.install()
@@ -273,6 +332,17 @@ func TestTheChartRuns(t *testing.T) {
 	s.Run(t, "conclave unseal "+custodians)
 	r.alive(true, r.pods...)
 	s.Run(t, "conclave key create k --algorithm aes-256-gcm; echo hello | conclave encrypt k --out sealed")
+	r.copyOut = page.Take("")
+	return r, s, page
+}
+
+func TestTheChartRuns(t *testing.T) {
+	t.Parallel()
+	r, s, page := installed(t, "")
+	decrypts := func() {
+		t.Helper()
+		must(t, says("hello")(s.Try("conclave decrypt k --in sealed --out -")))
+	}
 
 	t.Log("each pod comes back at another address, and the others unseal it")
 	for i, remove := range []func(){func() { page.Next("delete pod") }, func() { s.Run(t, "kubectl delete pod conclave-2") }, func() { s.Run(t, "kubectl delete pod conclave-0") }} {
@@ -285,6 +355,16 @@ func TestTheChartRuns(t *testing.T) {
 		r.alive(true, r.pods[(i+1)%3])
 		decrypts()
 	}
+
+	t.Log("an old pod's container restarts after an upgrade to settings that its image refuses")
+	rig.Eventually(t, "the restart keys", func() error { return restartKeysAreKept(s) })
+	old := r.pods
+	s.Run(t, "helm upgrade conclave "+chart+" --set backups.enabled=true,image.tag=later,config.log.of_a_later_release=true")
+	r.install()
+	r.pods = old
+	s.Run(t, "docker stop $KUBE_ID-conclave-1; docker rm $KUBE_ID-conclave-1")
+	r.syncAll()
+	r.alive(true, r.pods...)
 
 	t.Log("an upgrade while a lower pod is down: a rolling update would delete the highest pod")
 	r.upgradeDuringOutage(s, "conclave-1", "conclave-2")

@@ -21,6 +21,8 @@ type kubelet struct {
 	id      string // begins the names of its containers; its network and its image have it too
 	dir     string // secrets/NAME/KEY and configmaps/NAME/KEY are the objects; bin/conclave is the program of the image
 	address netip.Addr
+
+	reappliesFSGroup bool // at every start, whatever the policy says, as some storage drivers do
 }
 
 func newKubelet(t *testing.T) *kubelet {
@@ -109,6 +111,7 @@ func (k *kubelet) sync(pod *corev1.Pod, more ...string) {
 			}
 			e.Value = pod.Name
 		}
+		e.Value = strings.NewReplacer(variables...).Replace(e.Value)
 		args, variables = append(args, "--env", e.Name+"="+e.Value), append(variables, "$("+e.Name+")", e.Value)
 	}
 	expand := strings.NewReplacer(variables...).Replace
@@ -117,6 +120,10 @@ func (k *kubelet) sync(pod *corev1.Pod, more ...string) {
 			k.t.Fatalf("there is no volume %s", m.Name)
 		}
 		source := filepath.Join(volumes[m.Name], m.SubPath, expand(m.SubPathExpr))
+		if _, err := os.Stat(source); err != nil && m.SubPath != "" { // it gets the mode of the volume, and inherits the group
+			must(k.t, os.Mkdir(source, 0o700))
+			k.run("chmod", "--reference", volumes[m.Name], source)
+		}
 		args = append(args, "--mount", fmt.Sprintf("type=bind,source=%s,target=%s,readonly=%t", source, m.MountPath, m.ReadOnly))
 	}
 	args = append(append(args, more...), c.Image)
@@ -147,6 +154,8 @@ func (k *kubelet) volume(pod *corev1.Pod, v corev1.Volume, starting bool) string
 			must(k.t, os.MkdirAll(v.HostPath.Path, 0o755))
 		}
 		return v.HostPath.Path
+	case v.EmptyDir != nil:
+		k.run("install", "-d", "-m", "2777", "-g", fmt.Sprint(*pod.Spec.SecurityContext.FSGroup), dir)
 	case v.Secret != nil:
 		k.project(pod, filepath.Join(k.dir, "secrets", v.Secret.SecretName), dir, v.Secret.DefaultMode, v.Secret.Optional)
 	case v.ConfigMap != nil:
@@ -158,10 +167,11 @@ func (k *kubelet) volume(pod *corev1.Pod, v corev1.Volume, starting bool) string
 		must(k.t, err)
 		// fsGroup gives the whole volume to the group at each start, unless the policy spares one whose root has it already.
 		policy := pod.Spec.SecurityContext.FSGroupChangePolicy
-		if starting && (policy == nil || *policy != corev1.FSGroupChangeOnRootMismatch || info.Mode()&fs.ModeSetgid == 0) {
+		always := k.reappliesFSGroup || policy == nil || *policy != corev1.FSGroupChangeOnRootMismatch
+		if starting && (always || info.Mode()&fs.ModeSetgid == 0) {
 			k.run("chgrp", "-R", fmt.Sprint(*pod.Spec.SecurityContext.FSGroup), dir)
 			k.run("chmod", "-R", "ug+rwX", dir)
-			k.run("chmod", "g+s", dir)
+			k.run("find", dir, "-type", "d", "-exec", "chmod", "g+s", "{}", "+")
 		}
 	default:
 		k.t.Fatalf("this kubelet does not know the kind of the volume %s", v.Name)

@@ -76,8 +76,12 @@ part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
   package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
   containers="TestThePage" pages="secrets" covers="transport/kms/ cmd/internal/commands/integrations/kms Dockerfile scripts/image.sh"
 part helm "Helm installs the chart, and its pods form a cluster" \
-  package=interop/kubernetes tests="TestTheChartIsValid TestTheNotesSayWhatThePageSays TestTheChartRuns" containers="TestTheChartRuns" \
+  package=interop/kubernetes containers="TestTheChartRuns" \
+  tests="TestTheChartIsValid TestAnUpgradeEnablesNothing TestTheNotesWarnAboutBackups TestTheNotesSayWhatThePageSays TestTheChartRuns" \
   pages="containers" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
+part helm-recovery "the chart's pods come back from a lost majority and from a total loss" \
+  package=interop/kubernetes tests="TestThePodsRecover" containers="TestThePodsRecover" pages="containers recovery" tools="helm" \
+  covers="scripts/package/helm/ cmd/internal/guide/ cmd/internal/commands/server/(pod|files) cmd/internal/datadir/group Dockerfile scripts/image.sh"
 part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
   package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
   pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"

@@ -172,8 +172,13 @@ func untar(t *testing.T, r io.Reader) map[string][]byte {
 func (c *containers) fromScratch(t *testing.T) {
 	t.Helper()
 	files := c.layers(t)
+	const roots = "etc/ssl/certs/ca-certificates.crt"
+	if !bytes.Contains(files[roots], []byte("BEGIN CERTIFICATE")) {
+		t.Error("the image has no CA roots")
+	}
+	delete(files, roots)
 	if len(files) != 2 || files["conclave"] == nil || files["conclave-acme"] == nil {
-		t.Fatalf("the image has %d files; only conclave and conclave-acme belong there", len(files))
+		t.Fatalf("the image has %d other files; only conclave and conclave-acme belong there", len(files))
 	}
 	for name, file := range files {
 		program, err := elf.NewFile(bytes.NewReader(file))

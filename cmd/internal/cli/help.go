@@ -26,7 +26,7 @@ var groups = []struct{ title, commands string }{
 	{"Integrations", "agent kms-plugin kmip p11 aws tang"},
 	{"Cluster", "status alerts console node backup seal level clock"},
 	{"Custodians", "unseal ceremony custodian rehearse"},
-	{"On a node's machine", "dev init join server health doctor hsm log-key recover restore migrate"},
+	{"On a node's machine", "dev init join server health doctor hsm files log-key recover restore migrate"},
 }
 
 // StatusCommands ends the help of each of the four commands that it compares.

@@ -9,7 +9,8 @@ import (
 
 // linuxCommands run a node or work on its files. A group stands for all of its commands.
 var linuxCommands = []string{
-	"bench", "dev", "health", "hsm", "init", "join", "log-key", "migrate", "recover", "rehearse", "restore", "server", "wallet recover",
+	"bench", "dev", "files", "health", "hsm", "init", "join", "log-key", "migrate", "recover", "rehearse", "restore",
+	"server", "wallet recover",
 }
 
 // NeedsLinux reports whether a command refuses to run on other systems.

@@ -6,6 +6,9 @@ joinSecret: tokens
 config:
   seal: ceremony
   network: wan
+  allow_tls12: true
+  client_memory_mib: 512
+  api: {names: [keys.example.com]}
   hsm: {fips: true}
   usage_log: {max_mib: 2000000}
   backup: {every: 24h, directory: /backup}
@@ -23,3 +26,10 @@ extraVolumes: [{name: backup, persistentVolumeClaim: {claimName: backup}}]
 extraVolumeMounts: [{name: backup, mountPath: /backup}]
 kmip: {enabled: true}
 apiNames: {extra: [vault.example.com, 192.0.2.10, "2001:db8::1"]}
+backups: {enabled: true, size: 1Ti, className: remote}
+user: {fromPlatform: true}
+stopDelaySeconds: 0
+extraEnv: [{name: GOMAXPROCS, value: "2"}]
+extraEnvFrom: [{secretRef: {name: proxy}}]
+extraContainers: [{name: upload, image: registry.example/upload, volumeMounts: [{name: backups, mountPath: /backups}]}]
+extraInitContainers: [{name: proxy, image: registry.example/proxy, restartPolicy: Always}]

@@ -15,10 +15,13 @@ image:
 pinSecret: "" # empty: NAME-pins
 joinSecret: "" # empty: NAME-join. It is needed only while a node joins
 
-# Settings of every node: conclave help settings. The chart sets its name, addresses, data directory and PIN.
+# Settings of every node: conclave help settings. The chart itself sets node, data_dir, join, hsm.pin, api.bind and cluster.bind.
 config:
   seal: peers
   # hsm: {pin_retry: 1} # raise it to try a PIN once more that a PKCS #11 device has refused: conclave help pins
+
+# Settings of single pods, which override config. Example: {conclave-0: {prefer_leader: true}}
+nodeConfig: {}
 
 # The datacenter of each pod, in order; nodes with the same word are lost together. This only tells Conclave: it does not place pods.
 datacenters: []
@@ -26,6 +29,20 @@ datacenters: []
 storage:
   size: 20Gi # the usage log alone may take 8 GiB
   className: "" # empty: the default class
+
+# A second claim for each pod, with daily backups and an archive of the logs. Tune them with config.backup and config.archive.
+# Choose this when you install, because an upgrade cannot change a StatefulSet's claims.
+backups:
+  enabled: false
+  size: 50Gi # nothing is ever removed from the archive
+  className: "" # empty: the default class. Prefer storage that does not fail together with the data volumes
+
+user:
+  id: 65532 # the pods' user, group and fsGroup. Do not change it once the volumes hold data
+  fromPlatform: false # true: set none of them, because the platform assigns them, as OpenShift does
+
+# A deleted pod keeps serving for this long, while services stop sending it requests. It needs Kubernetes 1.30.
+stopDelaySeconds: 5
 
 # Never two nodes on one machine. Give topology.kubernetes.io/zone for: never in one zone.
 antiAffinity:
@@ -65,6 +82,12 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# For backups, certificates of syslog receivers and the like.
+# For certificates of syslog receivers and the like.
 extraVolumes: []
 extraVolumeMounts: []
+
+# The env and envFrom of the node's container, and further containers of its pod, as Kubernetes defines them.
+extraEnv: []
+extraEnvFrom: []
+extraContainers: []
+extraInitContainers: []

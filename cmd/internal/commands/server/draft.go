@@ -70,6 +70,9 @@ func (d *draftFlags) packaged() bool {
 
 // startCommand returns the command line that starts the node.
 func (d *draftFlags) startCommand() string {
+	if os.Getenv(pauseVariable) != "" {
+		return "End the pod's pause, as in: conclave help recover-pods"
+	}
 	if d.packaged() {
 		return "sudo systemctl enable --now conclave"
 	}

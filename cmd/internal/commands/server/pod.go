@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
@@ -31,6 +30,40 @@ import (
 
 // lookEvery is how often a waiting server looks for its cluster.
 const lookEvery = 500 * time.Millisecond
+
+// pauseVariable names a file that keeps the node from starting, so that recover and restore can run beside a container's
+// first process. It is not a flag, because the chart must also run the images of earlier releases.
+const pauseVariable = "CONCLAVE_PAUSE_FILE"
+
+// awaitResume waits while the pause file exists. It reports false if ctx ends first.
+func awaitResume(ctx context.Context, log *slog.Logger) bool {
+	file := os.Getenv(pauseVariable)
+	for first := true; ; first = false {
+		if _, err := os.Stat(file); err != nil {
+			return true
+		}
+		if first {
+			log.Warn("this node is paused, and starts when the file is removed: conclave help recover-pods", "file", file)
+		}
+		select {
+		case <-time.After(lookEvery):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// undoFSGroup makes the data directory private again. Some storage drivers open it to the pod's group at every mount,
+// and the node would then refuse its restart file.
+func undoFSGroup(dir string, log *slog.Logger) {
+	changed, err := datadir.RemoveGroupAccess(dir)
+	if changed > 0 {
+		log.Warn("removed the group's permissions from files in the data directory; fsGroup may have added them", "dir", dir, "files", changed)
+	}
+	if err != nil {
+		log.Warn("cannot remove the group's permissions from all files in the data directory", "dir", dir, "err", err)
+	}
+}
 
 // awaitCluster waits until the node has a cluster, or a token to join one. It reports false if ctx ends first.
 func awaitCluster(ctx context.Context, cfg config.Config, log *slog.Logger) bool {
@@ -59,7 +92,7 @@ func awaitCluster(ctx context.Context, cfg config.Config, log *slog.Logger) bool
 
 // initToStream is `conclave init --out -`. The administrator's key touches no disk of the node.
 func initToStream(cmd *cobra.Command, cfg config.Config, dev, again bool, admin string, life time.Duration) error {
-	if out, ok := cmd.OutOrStdout().(*os.File); ok && term.IsTerminal(int(out.Fd())) {
+	if isTerminal(cmd.OutOrStdout()) {
 		return kind.New(kind.InvalidArgument, "--out - writes a private key, and stdout is a terminal", map[string]string{kind.MetaTry: "add: " +
 			"| tar -x -C DIR   (and run kubectl exec without -t)"})
 	}

@@ -105,16 +105,60 @@ func TestAServerWaitsForItsCluster(t *testing.T) {
 	file := withToken(t)
 	token := filepath.Join(t.TempDir(), "token")
 	serve := func(waiting func(stop func())) error {
-		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-		defer stop()
-		cmd := Command("test")
-		cmd.SetArgs([]string{"--config", file, "--wait", "--join-token-file", token})
-		cmd.SetOut(io.Discard)
-		cmd.SetErr(listener{"it waits for conclave init", func() { waiting(stop) }})
-		return cmd.ExecuteContext(ctx)
+		return serveUntil(t, "it waits for conclave init", waiting, "--config", file, "--wait", "--join-token-file", token)
 	}
 	must(t, serve(func(stop func()) { stop() }))
 	if err := serve(func(func()) { _ = os.WriteFile(token, []byte("no token"), 0o600) }); err == nil || !strings.Contains(err.Error(), "join.token_file") {
 		t.Errorf("it did not read the token that came: %v", err)
 	}
+}
+
+func TestAPausedServerStartsWhenItsFileIsRemoved(t *testing.T) {
+	file, pause := withToken(t), filepath.Join(t.TempDir(), "pause")
+	must(t, os.WriteFile(pause, nil, 0o600))
+	t.Setenv(pauseVariable, pause)
+	must(t, serveUntil(t, "is paused", func(stop func()) { stop() }, "--config", file))
+	err := serveUntil(t, "is paused", func(func()) { _ = os.Remove(pause) }, "--config", file)
+	if !errors.Is(err, datadir.ErrNoCluster) {
+		t.Errorf("the node did not try to start: %v", err)
+	}
+}
+
+func TestAServerUndoesFSGroup(t *testing.T) {
+	file, dir := configured(t, t.TempDir())
+	modes := map[string]struct{ before, after fs.FileMode }{
+		"restart": {0o660, 0o600}, "sub/file": {0o640, 0o600}, "ca.crt": {0o664, 0o644}, "../outside": {0o660, 0o660},
+		"sub": {0o770, 0o700}, ".": {0o770, 0o700},
+	}
+	must(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
+	must(t, os.Symlink("../outside", filepath.Join(dir, "link")))
+	for name, mode := range modes {
+		if mode.before&0o100 == 0 {
+			must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		}
+		must(t, os.Chmod(filepath.Join(dir, name), mode.before))
+	}
+	must(t, serveUntil(t, "removed the group's permissions", func(stop func()) { stop() }, "--config", file, "--wait"))
+	for name, mode := range modes {
+		info, err := os.Stat(filepath.Join(dir, name))
+		if must(t, err); info.Mode().Perm() != mode.after {
+			t.Errorf("%s has mode %o, want %o", name, info.Mode().Perm(), mode.after)
+		}
+	}
+}
+
+// serveUntil runs a server, and calls heard when it logs the words.
+func serveUntil(t *testing.T, words string, heard func(stop func()), args ...string) error {
+	t.Helper()
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	cmd := Command("test")
+	cmd.SetArgs(args)
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(listener{words, func() { heard(stop) }})
+	err := cmd.ExecuteContext(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		t.Fatalf("the server did not log %q, or did not end", words)
+	}
+	return err
 }

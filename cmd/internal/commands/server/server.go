@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 )
@@ -27,7 +28,8 @@ func Command(version string) *cobra.Command {
 		Short: "Run a node",
 		Long: "Run a node until it receives SIGINT or SIGTERM. SIGHUP is ignored. The node starts sealed, unless it is configured with " +
 			"seal: persistent. A sealed node replicates, votes and logs. It serves keys once it is unsealed: after a restart " +
-			"usually by another node, and otherwise by custodians with: conclave unseal",
+			"usually by another node, and otherwise by custodians with: conclave unseal\n\n" +
+			"If " + pauseVariable + " names a file that exists, the node starts only once that file is removed.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := loadOwn(cmd, file)
@@ -55,7 +57,10 @@ func Command(version string) *cobra.Command {
 					"choose ceremony or persistent: conclave help device-boundary")
 			}
 			cfg.Join.TokenFile = cmp.Or(joinToken, cfg.Join.TokenFile)
-			if wait && !awaitCluster(ctx, cfg, log) {
+			if wait || datadir.GivenToGroup(cfg.DataDir) { // outside a pod, a group that can read is the operator's choice
+				undoFSGroup(cfg.DataDir, log)
+			}
+			if !awaitResume(ctx, log) || (wait && !awaitCluster(ctx, cfg, log)) {
 				return nil
 			}
 			return node.Run(ctx, cfg, version, log)

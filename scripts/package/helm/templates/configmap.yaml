@@ -1,38 +1,31 @@
 {{- $name := include "conclave.name" . -}}
-{{- if and .Values.datacenters (ne (len .Values.datacenters) (int .Values.replicas)) -}}
-{{- fail "datacenters: give one for each of the replicas, or none" -}}
+{{- $settings := include "conclave.settings" . -}}
+{{- range $pod, $_ := .Values.nodeConfig -}}
+{{- if not (hasKey (fromYaml $settings) (printf "%s.yaml" $pod)) -}}
+{{- fail (printf "nodeConfig: there is no pod %s; the first one is %s-0" $pod $name) -}}
 {{- end -}}
-# A file for each node. There is no gossip: it needs addresses that stay, and DNS finds a pod that has moved.
+{{- end -}}
+# A container that restarts reads its settings again, and an old image may refuse new ones. So each version of the settings
+# has its own name, and Helm keeps it for the pods that have not been replaced yet.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "conclave.settingsName" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "conclave.labels" . | nindent 4 }}
+  annotations: {helm.sh/resource-policy: keep}
+immutable: true
+data: {{- $settings | trim | nindent 2 }}
+---
+# Only pods that a chart up to 0.4 created read this one. It keeps the content that it has in the cluster. Where Helm cannot
+# look that up, as in "helm template", it is rendered from the values that those charts knew.
+{{- $known := omit .Values "backups" "nodeConfig" }}
+{{- $_ := set $known "config" (pick .Values.config "seal" "network" "capacity" "hsm" "log" "snapshot" "traces" "usage_log" "archive" "backup" "webhooks" "files" "syslog") }}
+{{- $rendered := include "conclave.settings" (dict "Values" $known "Release" .Release) | printf "%s\n" | fromYaml }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "conclave.labels" . | nindent 4 }}
-data:
-  {{- range $i := until (int .Values.replicas) }}
-  {{- $pod := printf "%s-%d" $name $i }}
-  {{- $host := printf "%s.%s" $pod (include "conclave.domain" $) }}
-  {{- $own := dict "node" $pod "data_dir" "/var/lib/conclave/data" "hsm" (dict "pin" (dict "file" "/run/conclave/pin")) }}
-  {{- $_ := set $own "api" (dict "bind" ":7443" "advertise" (printf "%s:7443" $host)) }}
-  {{- if ($.Values.apiNames).enabled }}
-  {{- $names := list }}
-  {{- range $service := ternary (list $name $pod) (list $name) $.Values.nodeServices.enabled }}
-  {{- $short := printf "%s.%s" $service $.Release.Namespace }}
-  {{- $names = concat $names (list $service (printf "%s.svc" $short) (printf "%s.svc.%s" $short $.Values.clusterDomain)) }}
-  {{- if not (regexMatch "^[0-9]+$" $.Release.Namespace) }}{{/* a DNS name cannot end in a number */}}
-  {{- $names = append $names $short }}
-  {{- end }}
-  {{- end }}
-  {{- $_ := set $own.api "names" (concat $names ($.Values.apiNames.extra | default list)) }}
-  {{- end }}
-  {{- $_ := set $own "cluster" (dict "bind" ":7444" "advertise" (printf "%s:7444" $host)) }}
-  {{- if ($.Values.kmip).enabled }}
-  {{- $_ := set $own "kmip" (dict "bind" ":5696") }}
-  {{- end }}
-  {{- if $.Values.datacenters }}
-  {{- $_ := set $own "datacenter" (index $.Values.datacenters $i) }}
-  {{- end }}
-  {{ $pod }}.yaml: |
-    {{- mergeOverwrite (deepCopy $.Values.config) $own | toYaml | nindent 4 }}
-  {{- end }}
+data: {{- (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default $rendered | toYaml | nindent 2 }}

@@ -1,4 +1,11 @@
 {{- $name := include "conclave.name" . -}}
+{{- /* With --reuse-values, the values that an earlier chart lacked are absent, so their defaults are repeated here. */ -}}
+{{- $stopDelay := ternary .Values.stopDelaySeconds 5 (hasKey .Values "stopDelaySeconds") | int -}}
+{{- $user := (.Values.user).id | default 65532 | int -}}
+{{- $needsTmp := true -}}
+{{- range .Values.extraVolumeMounts -}}
+{{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/var/tmp") -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,20 +27,22 @@ spec:
     metadata:
       labels: {{- include "conclave.selector" . | nindent 8 }}
       annotations:
-        checksum/config: {{ list .Values.config .Values.datacenters .Values.clusterDomain | toJson | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
+        kubectl.kubernetes.io/default-container: conclave
+        {{- with omit .Values.podAnnotations "kubectl.kubernetes.io/default-container" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # they would be variables that begin with CONCLAVE_
-      terminationGracePeriodSeconds: 30 # a node hands over its leadership and lets calls finish
+      terminationGracePeriodSeconds: {{ add 30 $stopDelay }} # a node hands over its leadership and lets calls finish
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # else each start opens all files to the group, and the node refuses its restart file
+        {{- if not (.Values.user).fromPlatform }}
+        runAsUser: {{ $user }}
+        runAsGroup: {{ $user }}
+        fsGroup: {{ $user }}
+        {{- end }}
+        fsGroupChangePolicy: OnRootMismatch # else each start opens all files to the group, and the node has to undo that
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
@@ -58,6 +67,9 @@ spec:
         - name: {{ quote . }}
         {{- end }}
       {{- end }}
+      {{- with .Values.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: conclave
           {{- with .Values.image }}
@@ -67,6 +79,17 @@ spec:
           args: [server, --config, /etc/conclave/node.yaml, --wait, --join-token-file, "/run/conclave/join/$(POD_NAME)"]
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: CONCLAVE_PAUSE_FILE, value: "/run/conclave/pause/$(POD_NAME)"} # conclave help recover-pods
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- if and $stopDelay (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
+          # Services still send requests for a moment after a pod is deleted.
+          lifecycle: {preStop: {sleep: {seconds: {{ $stopDelay }}}}}
+          {{- end }}
           ports:
             - {name: api, containerPort: 7443}
             - {name: cluster, containerPort: 7444}
@@ -78,7 +101,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          # It never gives up: a new node waits for people, and an old one may have much to read.
+          # It never gives up: a new or paused node waits for people, and an old one may have much to read.
           startupProbe:
             exec: {command: [/conclave, health, --config, /etc/conclave/node.yaml]}
             periodSeconds: 5
@@ -103,12 +126,28 @@ spec:
             - {name: config, mountPath: /etc/conclave/node.yaml, subPathExpr: "$(POD_NAME).yaml", readOnly: true}
             - {name: pins, mountPath: /run/conclave/pin, subPathExpr: "$(POD_NAME)", readOnly: true} # its own PIN alone
             - {name: join, mountPath: /run/conclave/join, readOnly: true} # a folder: with a subPath it would not see a token that comes later
+            - {name: conclave-pause, mountPath: /run/conclave/pause, readOnly: true}
+            {{- if $needsTmp }}
+            - {name: conclave-tmp, mountPath: /var/tmp} # for the files of a recovery, which should not outlive the pod
+            {{- end }}
+            {{- if (.Values.backups).enabled }}
+            # The node creates neither directory, and the kubelet creates a subPath.
+            - {name: backups, mountPath: /var/backups/conclave/backups, subPath: backups}
+            - {name: backups, mountPath: /var/backups/conclave/archive, subPath: archive}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ $name }}}
+          configMap: {name: {{ include "conclave.settingsName" . }}}
+        - name: conclave-pause
+          configMap: {name: {{ $name }}-pause, optional: true}
+        - name: conclave-tmp
+          emptyDir: {}
         - name: pins
           secret: {secretName: {{ include "conclave.pinSecret" . | quote }}, defaultMode: 288} # 0440
         - name: join
@@ -126,3 +165,14 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size }}}
+    {{- if (.Values.backups).enabled }}
+    - metadata:
+        name: backups
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.backups.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.backups.size | default "50Gi" }}}
+    {{- end }}
