@@ -22,7 +22,9 @@ func (s *State) AddsAccess(e Event) bool {
 	case "key.set-address-list": // the event of a tightening carries its command
 		return len(e.Command) == 0
 	case "key.set-rules":
-		return e.Detail != "change=tighter"
+		return !e.onlyTightens()
+	case resetFactor:
+		return true
 	case "key.create", "key.rotate", ActionCreateObject, ActionRekeyObject: // only the cluster knows the new material
 		return strings.Contains(e.Detail, "users=")
 	case ActionActivate: // unless it is part of a creation
@@ -32,5 +34,5 @@ func (s *State) AddsAccess(e Event) bool {
 		"grant.start-review", "cluster.level", abortCeremony, verifyFactor:
 		return false
 	}
-	return e.outlivesNodes() && !e.Action.Deed().Has(Restricts|Rescues)
+	return e.outlivesNodes() && !e.Action.Deed().Has(Restricts|Rescues) && !e.onlyTightens()
 }

@@ -57,6 +57,9 @@ type restore struct {
 // cannot records why the restriction is not in force.
 func (r *restore) cannot(why ...string) { r.obstacles = append(r.obstacles, why...) }
 
+// note records something that the operator must hear, and that holds no key.
+func (r *restore) note(text string) { r.reservations = append(r.reservations, text) }
+
 // try applies one part of the command in an execution of its own, so that a refusal does not stop the other parts.
 func (r *restore) try(part Command) Result {
 	e := r.entry

@@ -370,8 +370,13 @@ func (c SetKeyClass) apply(x *execution) error {
 
 // replay moves the key even if that takes nothing away now, because the class may be narrowed later.
 func (c SetKeyClass) replay(r *restore) Taken {
-	if k := r.livingKey(c.Name); k == nil || k.Class == c.Class {
+	k := r.livingKey(c.Name)
+	if k == nil || k.Class == c.Class {
 		return Taken{}
+	}
+	if r.state.Access().widens(k.Class, c.Class) {
+		r.cannot("the key stays in class " + k.Class + ", because the move would add access: it leaves a deny or comes under a grant")
+		return r.finish(keySubject(c.Name))
 	}
 	if hold := r.state.cluster.Hold; hold != nil && slices.Contains(hold.Lacking, classSubject(c.Class)) {
 		r.cannot("class " + c.Class + " lacks a restriction")

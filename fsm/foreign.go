@@ -226,6 +226,10 @@ func (c TrustAuthority) replay(r *restore) Taken {
 		r.state.foreign.Set(a.Name, &a)
 	}
 	r.endSessions(was.Name, "", "its provider's settings were changed")
+	if replaced && was.Provider != nil {
+		r.cannot("the new settings may also add access, so the provider admits nobody: set it again (conclave provider add)")
+		return r.finish(foreignSubject(was.Name))
+	}
 	if replaced {
 		return r.repeat(foreignSubject(was.Name), c)
 	}

@@ -229,7 +229,8 @@ func TestARestoreGivesNoRightBack(t *testing.T) {
 		got = append(got, g.String())
 	}
 	slices.Sort(got)
-	want := []string{"deny @team key.sign pay", "deny @watched key.mac '*'", "deny eve key.sign pay", "deny late key.sign pay", "grant @team key.mac pay"}
+	want := []string{"deny @team key.sign pay", "deny @watched key.mac '*'", "deny bob key.sign pay", "deny eve key.sign pay",
+		"deny late key.sign pay", "grant @team key.mac pay"}
 	if !slices.Equal(got, want) || len(access.Group("team").Members) != 0 || len(access.Group("watched").Members) != 1 || l.restored.m.State().Approvals().Rule("destroy").Quorum != 2 {
 		t.Errorf("%q, team %v", got, access.Group("team"))
 	}

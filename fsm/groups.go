@@ -226,7 +226,15 @@ func (c ChangeGroup) apply(x *execution) error {
 
 func (c ChangeGroup) replay(r *restore) Taken {
 	c.noteAbsent(r.state)
-	return r.repeat(clusterSubject, c.takes(r.state)...)
+	var kept []Command
+	for _, who := range c.Remove {
+		if denies := c.deniesFor(r.state, who); len(denies) > 0 && slices.Contains(r.state.Access().GroupsOf(who), groupWho(c.Name)) {
+			kept = append(kept, denies...)
+			r.note(string(who) + " keeps the group's denies under their own name, " +
+				"because lifting them would add access (conclave grant list)")
+		}
+	}
+	return r.repeat(clusterSubject, append(kept, c.takes(r.state)...)...)
 }
 
 // changed returns the group as it will be.
@@ -308,15 +316,9 @@ func (c ChangeGroup) noteAbsent(s *State) {
 
 // takes is what a restore repeats: removals, and of additions only the denials that came with them.
 func (c ChangeGroup) takes(s *State) (parts []Command) {
-	grants := s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
 	if c.gives(s) {
-		for _, g := range grants {
-			for _, m := range c.Add {
-				if own := (Grant{Rule: g.Rule, By: g.By, Reach: g.Reach}); g.Deny && m.Who.role() != RoleCustodian {
-					own.Who = m.Who
-					parts = append(parts, ChangeGrants{Add: []Grant{own}, Reason: c.Reason})
-				}
-			}
+		for _, m := range c.Add {
+			parts = append(parts, c.deniesFor(s, m.Who)...)
 		}
 	} else { // being in it gives nothing, and a later deny may name it
 		for _, m := range c.Add {
@@ -325,6 +327,16 @@ func (c ChangeGroup) takes(s *State) (parts []Command) {
 	}
 	for _, who := range c.Remove {
 		parts = append(parts, ChangeGroup{Name: c.Name, Remove: []Who{who}, Reason: c.Reason})
+	}
+	return parts
+}
+
+// deniesFor returns the commands that copy the group's denies to one person.
+func (c ChangeGroup) deniesFor(s *State, who Who) (parts []Command) {
+	for _, g := range s.Access().naming(func(g *Grant) bool { return g.Deny && g.Who == groupWho(c.Name) && who.role() != RoleCustodian }) {
+		own := Grant{Rule: g.Rule, By: g.By, Reach: g.Reach}
+		own.Who = who
+		parts = append(parts, ChangeGrants{Add: []Grant{own}, Reason: c.Reason})
 	}
 	return parts
 }

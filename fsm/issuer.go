@@ -481,7 +481,12 @@ func (c SetTemplate) replay(r *restore) Taken {
 	if !has || was.told() == c.Template.told() {
 		return Taken{}
 	}
-	return DeleteTemplate{c.Key, was.Name}.replay(r)
+	taken := DeleteTemplate{c.Key, was.Name}.replay(r)
+	if taken.Applied {
+		r.note("template " + was.Name + " is deleted, because a restore cannot tell which version is stricter: " +
+			"set it again (conclave ca template set)")
+	}
+	return taken
 }
 
 func (i *Issuer) without(template string) []Template {

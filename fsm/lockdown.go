@@ -182,7 +182,7 @@ func (c StartLockdown) replay(r *restore) Taken {
 	if taken.Held != "" || len(missed) == 0 {
 		return taken
 	}
-	const why = "the lockdown chose keys by a label or an owner that they may have got after the backup"
+	const why = "the lockdown is in force, but it chose keys by a label or an owner that they may have got after the backup"
 	for _, subject := range missed {
 		r.hold(subject, why)
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"reflect"
@@ -246,7 +247,21 @@ func (c UpdateKey) replay(r *restore) Taken {
 	if k := r.livingKey(c.Name); k != nil {
 		parts = append(c.takes(k), c.endsLater(k)...)
 	}
-	return r.repeat(keySubject(c.Name), parts...)
+	taken := r.repeat(keySubject(c.Name), parts...)
+	if taken.Applied {
+		c.noteRest(r)
+	}
+	return taken
+}
+
+// noteRest reports what the update would still change after its restrictions were replayed.
+func (c UpdateKey) noteRest(r *restore) {
+	x := r.state.scratch(r.entry)
+	k, _ := x.findKey(c.Name)          // it has just been updated
+	next, rest, err := c.updated(x, k) // rest also lists unchanged dates
+	if err != nil || len(rest) > 0 && !bytes.Equal(must(encoding.Marshal(next)), must(encoding.Marshal(k))) {
+		r.note("its restrictions are in force, but not all of this: " + cmp.Or(strings.Join(rest, " "), "its other settings"))
+	}
 }
 
 // postpones reports whether the update postpones or removes the final end of the key.

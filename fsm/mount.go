@@ -126,3 +126,23 @@ func (c SetMount) apply(x *execution) error {
 	x.emit(Event{Subject: "mount/" + m.Path, Detail: detail})
 	return nil
 }
+
+// replay applies the settings that are stricter than the restored ones. It cannot tell that of a class, which it leaves alone.
+func (c SetMount) replay(r *restore) Taken {
+	was := cmp.Or(r.state.Mount(c.Mount.Folder), &Mount{Folder: c.Mount.Folder})
+	m := *was
+	m.Disabled, m.NoUpsert = m.Disabled || c.Mount.Disabled, m.NoUpsert || c.Mount.NoUpsert
+	if m.Option(MountExportable) == "true" && c.Mount.Option(MountExportable) != "true" {
+		m.Options = slices.DeleteFunc(slices.Clone(m.Options), func(l Label) bool { return l.Name == MountExportable })
+	}
+	if reflect.DeepEqual(m, *was) {
+		return Taken{}
+	}
+	same := m.Disabled == c.Mount.Disabled && m.NoUpsert == c.Mount.NoUpsert && m.Option(MountClass) == c.Mount.Option(MountClass) &&
+		(m.Option(MountExportable) == "true") == (c.Mount.Option(MountExportable) == "true")
+	if !same {
+		r.note("only its stricter settings are applied, and the mount keeps its class")
+	}
+	m.Path = c.Mount.Path
+	return r.repeat("", SetMount{m})
+}

@@ -18,8 +18,10 @@ type LostLog struct {
 type Replay struct {
 	Level    uint32 // to which the state was raised, or 0
 	Commands []Replayed
-	// Lost has the changes that no replay has reproduced. The event that carries a command is in Commands instead.
+	// Lost has the changes that no replay has reproduced. An event is never both here and in Commands.
 	Lost []Event
+	// Added has the restrictions that were replayed although they may also add access.
+	Added []Event
 }
 
 // Replayed is the outcome of the command that an event carries. Why is empty only if the command was applied without any reservation.
@@ -34,7 +36,10 @@ func (e Event) MattersToRestore() bool {
 	return len(e.Command) > 0 || e.BringsMaterial() || e.outlivesNodes()
 }
 
-const verifyFactor Action = "factor.verify"
+const (
+	verifyFactor Action = "factor.verify"
+	resetFactor  Action = "factor.reset" // it stops a stolen device, but lets anyone with the credential enrol another
+)
 
 // outlivesNodes reports whether the event is of an administrative change that a new epoch does not undo anyway.
 func (e Event) outlivesNodes() bool {
@@ -102,11 +107,13 @@ func (l LostLog) level() (uint32, error) {
 func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
 	reproduced := map[effect]bool{}
 	missing := func(e Event) bool { return e.outlivesNodes() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
-	for _, e := range lost {
-		if len(e.Command) == 0 {
+	reported := make([]bool, len(lost))
+	for i, e := range lost {
+		c := e.toReplay()
+		if c == nil {
 			continue
 		}
-		c := must(DecodeCommand(e.Command)) // LostLog.level has decoded it
+		reported[i] = true
 		r, taken := m.replay(m.work.applied+1, Entry{Command: c, Actor: e.Actor, Time: now}, e.Time)
 		if r == nil {
 			continue
@@ -119,17 +126,35 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 			reproduced[again.effect()] = true
 		}
 		events = append(events, r.events...)
-		if taken != (Taken{}) || e.outlivesNodes() || e.Action.Urgency() == Routine {
+		if e.Action == resetFactor && taken.Applied {
+			done.Added = append(done.Added, e)
+		}
+		switch idle := taken == (Taken{}) && len(r.events)+len(r.reservations) == 0; {
+		case idle && m.work.AddsAccess(e): // it must not pass for a restriction that the operator should repeat
+			done.Lost = append(done.Lost, e)
+		case taken != (Taken{}) || e.outlivesNodes() || e.Action.Urgency() == Routine:
+			changed := slices.ContainsFunc(r.events, func(e Event) bool { return e.Action != "key.hold" })
 			judged := r.judge(taken, slices.ContainsFunc(lost, missing))
-			done.Commands = append(done.Commands, Replayed{e, judged, taken.Applied && !judged.Applied && len(r.events) > 0})
+			done.Commands = append(done.Commands, Replayed{e, judged, changed && !judged.Applied})
 		}
 	}
-	for _, e := range lost {
-		if len(e.Command) == 0 && missing(e) {
+	for i, e := range lost {
+		if !reported[i] && missing(e) {
 			done.Lost = append(done.Lost, e)
 		}
 	}
 	return events
+}
+
+// toReplay returns the command that an event carries or describes, or nil.
+func (e Event) toReplay() Command {
+	switch {
+	case len(e.Command) > 0:
+		return must(DecodeCommand(e.Command)) // LostLog.level has decoded it
+	case e.Action == ActionOf(SetMount{}):
+		return SetMount{e.mount()}
+	}
+	return nil
 }
 
 // judge corrects the outcome that a replay method has claimed. differs reports that an event of the lost entry was not reproduced.
@@ -141,7 +166,7 @@ func (r *restore) judge(t Taken, differs bool) Taken {
 	case len(r.events) == 0:
 		t.Why = "its replay found nothing to take away: check that the restored settings are as strict"
 	case differs || !t.Applied:
-		t.Why = "a restore repeats only what takes access away, and the result differs"
+		t.Why = "a restore repeats only what takes access away, so any access that it gave is lost"
 	}
 	t.Applied = t.Why == ""
 	return t
@@ -152,7 +177,7 @@ func (r *restore) doubtLists(rules *WalletRules, lost []Event, sparse bool) {
 	for _, name := range rules.allowLists() {
 		deleted := func(e Event) bool { return e.Subject == listSubject(name) && e.To == "deleted" }
 		if sparse || slices.ContainsFunc(lost, deleted) {
-			r.reservations = append(r.reservations, "address list "+name+" may have been replaced after the backup: check its addresses")
+			r.note("address list " + name + " may have been replaced after the backup: check its addresses")
 		}
 	}
 }
@@ -215,7 +240,7 @@ func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 		if !sparse || e.Action.On() != "certificate" || r.state.CertificateRecord(e.SubjectID) != nil {
 			continue
 		}
-		r.reservations = append(r.reservations, "no file shows what was revoked with this certificate, so its holder's passkeys are "+
+		r.note("no file shows what was revoked with this certificate, so its holder's passkeys are " +
 			"revoked: check their tokens (conclave token list)")
 		for _, p := range r.state.Passkeys().All() {
 			if who := p.Holder.Who.Actor(r.state.cluster.ID); strings.HasPrefix(e.Detail+" ", holderDetail(who.Role(), who.Name())+" ") {

@@ -81,7 +81,7 @@ func (c changer) addPasskey(who caller) {
 // subjectsOfChange each make one change. A round keeps to two of them, so that its changes interact.
 var subjectsOfChange = []func(changer){
 	changer.lifecycle, changer.keySettings, changer.grants, changer.credentials, changer.outsiders, changer.wallet, changer.frontEnds,
-	changer.issuer,
+	changer.issuer, changer.escapes,
 }
 
 func (c changer) lifecycle() {
@@ -114,6 +114,16 @@ func (c changer) grants() {
 	c.doOne(granting(rule), granting(rule), removing(old), fsm.ChangeGrants{Remove: []fsm.Rule{old}, Add: granting(rule).Add},
 		fsm.ChangeGroup{Name: group, Add: []fsm.Member{member}}, fsm.ChangeGroup{Name: group, Remove: []fsm.Who{who.who()}},
 		fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: c.Uint32N(3), Groups: oneOf(c, nil, []string{"treasury"})}})
+}
+
+// escapes moves people and keys in and out of the reach of rules.
+func (c changer) escapes() {
+	class := daily(100, aDay)
+	class.Name, class.Export = oneOf(c, "left", "right"), true
+	c.do(fsm.CreateClass{Class: class})
+	c.doOne(granting(forbid("@team", "sign", "k")), fsm.ChangeGroup{Name: "team", Remove: []fsm.Who{oneOf[fsm.Who](c, "ada", "bob")}},
+		granting(forbid("bob", "sign", fsm.ScopeOfClass(c.key("k").Class))), granting(allow("olga", "sign", fsm.ScopeOfClass(class.Name))),
+		fsm.SetKeyClass{Name: "k", Class: class.Name, Reason: "r"})
 }
 
 func (c changer) credentials() {

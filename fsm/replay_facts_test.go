@@ -106,8 +106,8 @@ func (f facts) ofSettings(s *fsm.State) {
 	}
 	for _, m := range s.Mounts() {
 		f.guards(m.Disabled, "", "disabled", m.Folder)
-		f.guards(m.NoUpsert, "", "no upsert", m.Folder)
-		f.permits(m.Option(fsm.MountExportable) == "true", "", "makes exportable keys", m.Folder)
+		f.guards(m.NoUpsert || m.Disabled, "", "no upsert", m.Folder)
+		f.permits(m.Option(fsm.MountExportable) == "true" && !m.Disabled, "", "makes exportable keys", m.Folder)
 	}
 	f.guards(s.UniqueNamesIn("kmip/db") != "", "", "unique names")
 	for _, is := range s.Issuers().All() {

@@ -225,7 +225,11 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 	for _, c := range done.Commands {
 		named[c.Event.Index] = named[c.Event.Index] || !c.Outcome.Applied && c.Outcome.Why != ""
 	}
-	for _, f := range factsOf(s).looserThan(h[reach].facts) {
+	restored := factsOf(s)
+	if given := givenByReplay(h[files.increment].state.At(now), restored, done); len(given) > 0 {
+		p.Errorf("with %+v, the replay gives %+v:%s", files, given, h[files.increment:reach+1])
+	}
+	for _, f := range restored.looserThan(h[reach].facts) {
 		if k := s.KeyRecord(f.key); f.key != "" && (k == nil || s.Cluster().Hold.Holds(k)) {
 			continue
 		}
@@ -245,4 +249,13 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 			return
 		}
 	}
+}
+
+// givenByReplay lists what is looser than in the backup, and is not listed as added access. The lost state cannot show this, because
+// it has whatever an intruder did.
+func givenByReplay(backup *fsm.State, restored facts, done fsm.Replay) []fact {
+	return slices.DeleteFunc(restored.looserThan(factsOf(backup)), func(f fact) bool {
+		// A replay fills groups for the sake of their denies. What a member may do is a fact of its own.
+		return strings.HasPrefix(f.text, "[member ") || strings.HasPrefix(f.text, "[second factor ") && len(done.Added) > 0
+	})
 }

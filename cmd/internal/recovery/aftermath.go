@@ -43,7 +43,9 @@ type Unusable struct {
 	Limited []fsm.KeyName // their usage limits are held
 	Named   []fsm.KeyName // they are held until they are released by name
 	Wallets []fsm.KeyName
-	Level   uint32 // the cluster's feature level
+	// Outdated names the login providers and external CAs that admit nobody until they are set again.
+	Outdated []string
+	Level    uint32 // the cluster's feature level
 }
 
 // tellUnusable reports them, if there are any.
@@ -54,7 +56,12 @@ func (p Progress) tellUnusable(state *fsm.State) {
 	for w := range state.Wallets().All("") {
 		u.Wallets = append(u.Wallets, w.Key)
 	}
-	if len(u.Limited)+len(u.Named)+len(u.Wallets) > 0 {
+	for _, a := range state.Foreign().Authorities() {
+		if a.Outdated {
+			u.Outdated = append(u.Outdated, a.Name)
+		}
+	}
+	if len(u.Outdated)+len(u.Limited)+len(u.Named)+len(u.Wallets) > 0 {
 		p.of(u)
 	}
 }

@@ -88,9 +88,15 @@ func (r *Restoration) tellAddedAccess(content *backup.Content, state *fsm.State)
 		if err != nil {
 			return err
 		}
-		if state.AddsAccess(e) {
-			added = append(added, e)
+		if !state.AddsAccess(e) {
+			continue
 		}
+		if k := state.KeyRecordByID(fsm.KeyID(e.SubjectID)); k != nil && e.BringsMaterial() {
+			if v, _ := k.Version(e.Version); v.Exportable { // the event does not say so
+				e.Detail += " exportable=true"
+			}
+		}
+		added = append(added, e)
 	}
 	if len(added) > 0 {
 		r.tell.of(added)

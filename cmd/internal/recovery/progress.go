@@ -53,9 +53,13 @@ type OnlyRestrictions struct {
 	After time.Time
 }
 
-// AddedAccess has the events of an increment that may have given access.
+// AddedAccess has the events of an increment or a replay that may have given access.
 type AddedAccess []fsm.Event
 
+// AlertsLost reports that the restored cluster knows of no misuse after a time.
+type AlertsLost struct{ After time.Time }
+
+func (AlertsLost) event()       {}
 func (Raised) event()           {}
 func (LostChanges) event()      {}
 func (OnlyRestrictions) event() {}

@@ -420,6 +420,10 @@ func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error
 	if len(done.Lost) > 0 {
 		r.tell.of(LostChanges(done.Lost))
 	}
+	if len(done.Added) > 0 {
+		r.tell.of(AddedAccess(done.Added))
+	}
+	r.tell.of(AlertsLost{r.saved.Time})
 	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), all)
 	s.keep(events)
 	for _, w := range wallets {

@@ -47,12 +47,14 @@ func unusable(w io.Writer, e recovery.Unusable) {
 		"Read why (conclave log list --action key.hold), and release each one: conclave key release NAME")
 	listKeys(w, e.Wallets, "these wallets sign nothing until their approvers release them",
 		"Compare each one's history with the chain, and run: conclave wallet release NAME")
+	listKeys(w, e.Outdated, "these login providers and external CAs admit nobody, because they were changed after the backup",
+		"Set each one again from your own records: conclave provider add, or conclave client-cert trust")
 }
 
 // maxListed keeps the advice on the screen when a class with a limit has a million keys.
 const maxListed = 1000
 
-func listKeys(w io.Writer, names []fsm.KeyName, why, next string) {
+func listKeys[Name ~string](w io.Writer, names []Name, why, next string) {
 	if len(names) == 0 {
 		return
 	}

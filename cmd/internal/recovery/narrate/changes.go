@@ -10,13 +10,15 @@ import (
 
 func replayed(w io.Writer, r fsm.Replayed) {
 	e, taken := r.Event, r.Outcome
-	switch why := spelling.Current(taken.Why); {
+	why := spelling.Current(taken.Why)
+	if taken.Held != "" {
+		why += ". So " + taken.Held + " is held until an administrator has reviewed it"
+	}
+	switch {
 	case taken.Applied && e.Action == fsm.OpExport: // nothing leaves now
 		say(w, "recorded again: %s", headline(e))
 	case taken.Applied:
-		say(w, "applied again: %s", headline(e))
-	case taken.Held != "":
-		say(w, "not applied again: %s: %s. So %s is held until an administrator has reviewed it", change(e), why, taken.Held)
+		say(w, "applied again: %s", change(e))
 	case r.Partly:
 		say(w, "not fully applied again: %s: %s", change(e), why)
 	default:
@@ -53,5 +55,19 @@ func change(e fsm.Event) string {
 	if e.Action == fsm.ActionOf(fsm.SetDecoy{}) {
 		text += ", a decoy was marked or unmarked: ask that person which key it was"
 	}
-	return text
+	return text + providerConditions(e)
+}
+
+// providerConditions returns the settings that decide whom a login provider admits, and that the text of its event omits.
+func providerConditions(e fsm.Event) (text string) {
+	c, _ := fsm.DecodeCommand(e.Command) // most events have none
+	trust, _ := c.(fsm.TrustAuthority)
+	p := trust.Authority.Provider
+	if p == nil {
+		return ""
+	}
+	for _, claim := range p.Require {
+		text += " require=" + fsm.Quoted(claim.Name+"="+claim.Value)
+	}
+	return text + fmt.Sprintf(" subject_claim=%s factor_amr=%q factor_acr=%q", fsm.Quoted(p.SubjectClaim), p.FactorAMR, p.FactorACR)
 }

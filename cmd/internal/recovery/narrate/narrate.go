@@ -40,9 +40,13 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.Raised:
 			say(w, "the feature level is raised to %d, which the lost cluster had reached", e.Level)
 		case recovery.LostChanges:
-			listChanges(w, e, "warning: these changes are lost. Repeat those that restricted something, before you release keys")
+			listChanges(w, e, "warning: these changes are lost. Some may be an intruder's. Before you release keys, "+
+				"repeat those that restricted something")
 		case recovery.AddedAccess:
-			listChanges(w, e, "the increment has these changes, which may add access. Undo any that an intruder made")
+			listChanges(w, e, "the restored cluster has these changes, which may add access. Undo any that an intruder made")
+		case recovery.AlertsLost:
+			say(w, "warning: any alerts of misuse after %s, such as a touched decoy, are lost. Look for them in your monitoring system",
+				e.After.Format(time.RFC3339))
 		case recovery.OnlyRestrictions:
 			say(w, "warning: %s has only the restrictions that can be replayed. Other changes after %s, such as those of mounts, decoys, "+
 				"address lists and second factors, are lost without being named. Add the newest increment, or a log with --log",
