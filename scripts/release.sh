@@ -138,40 +138,10 @@ done
 
 # The Debian package is for this machine's kind. Its program has PKCS#11, which needs glibc.
 if wanted deb; then
-  arch=$(dpkg --print-architecture)
-  root=$work/deb
-  install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
-  CGO_ENABLED=1 ./scripts/build.sh "$root/usr/bin/conclave"
-  CGO_ENABLED=0 ./scripts/build.sh "$root/usr/bin/conclave-acme" conclave-acme
-  install -m 0644 scripts/package/conclave{,-acme}.service "$root/usr/lib/systemd/system"
-  install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
-  install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
-  install -m 0644 scripts/package/README.md SECURITY.md scripts/package/node.yaml "$work/docs/commands.md" "$root/usr/share/doc/conclave"
-  install -d "$root/usr/share/conclave"
-  install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$root/usr/share/conclave"
-  install -m 0644 LICENSE "$root/usr/share/doc/conclave/copyright"
-  cp -r "$work/docs/man1" "$root/usr/share/man"
-  "$root/usr/bin/conclave" completion bash >"$root/usr/share/bash-completion/completions/conclave"
-  "$root/usr/bin/conclave" completion zsh >"$root/usr/share/zsh/vendor-completions/_conclave"
-  install -m 0755 scripts/package/postinst scripts/package/postrm "$root/DEBIAN"
-  glibc=$(objdump -T "$root/usr/bin/conclave" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1)
-  # A tilde sorts before everything else, so 0.4 upgrades 0.4~dev. With a hyphen, dpkg would take "dev" for a later revision.
-  cat >"$root/DEBIAN/control" <<CONTROL
-Package: conclave
-Version: $(tr - "~" <<<"$version")
-Architecture: $arch
-Maintainer: The Conclave authors <conclave@users.noreply.github.com>
-Section: admin
-Priority: optional
-Depends: libc6 (>= ${glibc#GLIBC_}), systemd
-Installed-Size: $(find "$root/usr" -type f -printf '%s\n' | awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }')
-Homepage: https://github.com/conclave-vault/conclave
-Description: distributed, replicated key vault
- Makes, keeps, uses, rotates and destroys cryptographic keys on several machines
- at once. Custodians share the master key, and nobody opens it alone.
-CONTROL
-  still "$root"
-  dpkg-deb --build --root-owner-group -Zxz "$root" "$out/conclave_${version}_$arch.deb" >&2
+  install -d "$work/bin"
+  CGO_ENABLED=1 ./scripts/build.sh "$work/bin/conclave"
+  CGO_ENABLED=0 ./scripts/build.sh "$work/bin/conclave-acme" conclave-acme
+  ./scripts/package/deb.sh "$work/bin" "$work/docs" "$PWD/$out/conclave_${version}_$(dpkg --print-architecture).deb"
 fi
 
 if wanted sbom; then

@@ -59,12 +59,12 @@ func (s *newSite) enable(line string, n *member) {
 	s.start(s.t, n)
 }
 
-// everyNodeShows waits for a line of systemctl status.
+// everyNodeShows waits for the end of the status line of systemctl status.
 func (s *newSite) everyNodeShows(status string) {
 	s.t.Helper()
 	for _, socket := range s.notices {
 		s.desk.must(socket.SetDeadline(time.Now().Add(time.Minute)))
-		for b, n := make([]byte, 4096), 0; string(b[:n]) != "STATUS="+status; {
+		for b, n := make([]byte, 4096), 0; !strings.HasSuffix(string(b[:n]), status); {
 			var err error
 			n, _, err = socket.ReadFrom(b)
 			s.desk.must(err)
@@ -134,7 +134,7 @@ func (s *newSite) holdCeremony() {
 	if line := s.page.Line(); !strings.HasPrefix(line, "systemctl status conclave") {
 		s.t.Errorf("%q does not show the words", line)
 	}
-	s.everyNodeShows("sealed; verification words: " + words)
+	s.everyNodeShows("; verification words: " + words)
 	s.desk.isInterrupted()
 
 	people["alice"].runs(manualtest.Says(s.t, "new-custodian.md", "custodian join")...).opens()

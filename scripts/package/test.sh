@@ -93,7 +93,9 @@ done
 deb=./conclave_${version}_$(dpkg --print-architecture).deb
 [ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"
 dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave{,-acme},lib/{systemd/system/conclave{,-acme}.service,{sysusers,tmpfiles}.d/conclave.conf}} \
+  ./etc/needrestart/conf.d/conclave.conf ./usr/share/{lintian/overrides/conclave,doc/conclave/changelog.gz} \
   ./usr/share/{conclave/{alerts.yml,dashboard.json},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{README.md,SECURITY.md,commands.md,copyright,node.yaml}}
+lintian --fail-on error "$deb" >"$dir/log" 2>&1 || die "lintian: $(grep -v ^W: "$dir/log")"
 dpkg-deb -x "$deb" "$dir/deb"
 [ -z "$(find "$dir/deb" ! -perm -a=r)" ] || die "the Debian package has files that only root can read"
 

@@ -238,9 +238,14 @@ part migrate "a cluster that release 0.1 wrote is migrated" package=cmd/e2e/migr
 part release "a release is the same bytes wherever it is made, and users can verify it" \
   files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/ cmd/conclave-acme/go\.'
 part_release() {
-  ./scripts/packages.sh install zip unzip
+  ./scripts/packages.sh install zip unzip lintian
   ./scripts/package/test.sh
 }
+
+part systemd "three hosts with systemd: an update, ten rolling restarts under load, a recovery and a removal" \
+  files='scripts/package/([^/]*$|systemd/)' \
+  covers='cmd/internal/(node/(supervisor|hosttrouble)|config/credential|commands/server/) vault/(custody/seal/|identity/members/readiness)'
+part_systemd() { ./scripts/package/systemd/test.sh; }
 
 # engine succeeds if a Docker engine answers; else it says why not.
 engine() {

@@ -374,6 +374,7 @@ func (c Config) relativeTo(dir string) (Config, error) {
 		if *p != "" && !filepath.IsAbs(*p) {
 			*p = filepath.Join(dir, *p)
 		}
+		*p = ownCredential(*p)
 	}
 	return c, err
 }

@@ -24,6 +24,9 @@ const (
 // Read gets the PIN from its source. The caller wipes it.
 func (p PIN) Read() ([]byte, error) {
 	pin, err := p.read()
+	if IsCredential(p.File) && (errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission)) {
+		err = fmt.Errorf("%w; %s", err, credentialAdvice)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the token's PIN: %w", err)
 	}

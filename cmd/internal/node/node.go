@@ -83,6 +83,7 @@ type node struct {
 	fatal      chan error
 
 	descriptors descriptors.Limit
+	notify      supervisor
 
 	hung atomic.Pointer[string] // the text of the alert module-hung; nil while no call hangs
 }
@@ -92,13 +93,12 @@ func Run(ctx context.Context, cfg config.Config, version string, log *slog.Logge
 	n := &node{cfg: cfg, version: version, log: log.With("node", cfg.Node), plain: log, fatal: make(chan error, 1)}
 	defer func() { n.tracer.Close(ctx) }() // last, so that a slow collector delays nothing else
 	defer n.close()
-	for _, step := range []func(context.Context) error{
-		n.readLimit, n.enableHybridTLS, n.openTraces, n.openToken, n.join,
-		n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth,
-	} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	n.notify = systemd()
+	if err := n.notify.during(ctx, openWait, n.readLimit, n.enableHybridTLS, n.openTraces, n.openToken, n.join); err != nil {
+		return err
+	}
+	if err := n.notify.during(ctx, loadWait, n.openDisk, n.openJournal, n.openCluster, n.openAPI, n.openKMIP, n.openHealth); err != nil {
+		return err
 	}
 	return n.serve(ctx)
 }
@@ -373,6 +373,8 @@ func (n *node) openHealth(context.Context) error {
 	n.health = nodesocket.New(limited, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
 	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.Logs = n.logsTrouble
+	program, _ := os.Executable() // if it is unknown, only deleted files are noticed
+	n.health.Host = func() string { return n.hostTrouble(program) }
 	n.health.ServeEpoch(n.replica.State)
 	n.health.ServePIN(n.token, n.log)
 	n.health.ServeLogKey(n.cfg.DataDir, n.token, n.log)
@@ -403,7 +405,7 @@ func (n *node) serve(ctx context.Context) error {
 		return n.api.Run(ctx)
 	})
 	health := start("health", n.health.Run)
-	status := start("status", n.showStatus)
+	status := start("status", func(ctx context.Context) error { return n.showStatus(ctx, n.notify) })
 	module := start("module", n.watchModule)
 	n.log.Info("running", "api", n.cfg.API.Advertise, "cluster", n.cfg.Cluster.Advertise, "version", n.version,
 		"commit", version.Commit())
@@ -414,7 +416,7 @@ func (n *node) serve(ctx context.Context) error {
 	case reason = <-n.fatal:
 	}
 	for _, p := range []*part{
-		module, api, health, status, alerts, events, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk,
+		status, module, api, health, alerts, events, saving, archiving, lookout, record, core, founding, uses, consensus, feeds, disk,
 	} {
 		reason = errors.Join(reason, p.stop(n.stopLimit()))
 	}

@@ -43,6 +43,7 @@ type Server struct {
 	Disk     *space.Disk     // may be nil
 	Words    func() []string // see HealthReport
 	Logs     func() string   // the same
+	Host     func() string   // the same
 }
 
 // Headers beside every answer, for which the protocol for health has no place: the fingerprint of the node's keys, and what is wrong with its disk.
@@ -54,16 +55,21 @@ const wordsHeader = "conclave-words"
 // logsHeader has HealthReport.Logs. It is binary, because it may quote a path.
 const logsHeader = "conclave-logs-bin"
 
+// hostHeader has HealthReport.Host. It is sent even if it is empty, so only release 0.4 and older omit it.
+const hostHeader = "conclave-host-bin"
+
 // whyHeader carries the reason of a no.
 const whyHeader = "conclave-why"
 
 // New makes the server; it starts nothing. why explains that there is no leader, and is empty if there is one.
 func New(l net.Listener, answers *transport.Health, fingerprint string, why func(context.Context) string) *Server {
 	h := &Server{listener: l, Words: func() []string { return nil }, Logs: func() string { return "" }}
+	h.Host = func() string { return "" }
 	h.rpc = grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, answer grpc.UnaryHandler) (any, error) {
 			header := metadata.Pairs(fingerprintHeader, fingerprint, diskHeader, h.Disk.Report().Trouble(), logsHeader, h.Logs())
 			header.Set(wordsHeader, h.Words()...)
+			header.Set(hostHeader, h.Host())
 			reply, err := answer(ctx, q)
 			if checked, ok := reply.(*healthpb.HealthCheckResponse); ok && checked.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 				header.Set(whyHeader, cmp.Or(unable(answers.Ready()), why(ctx)))
@@ -194,6 +200,8 @@ type HealthReport struct {
 	Disk string `json:"disk"`
 	// Logs says that its usage log is full or will be soon, or that its archive is behind.
 	Logs string `json:"logs,omitempty"`
+	// Host says that its HSM keeps failing, or that its program or a library was replaced after it started.
+	Host string `json:"host,omitempty"`
 }
 
 // healthMeanings say what SERVING means for each value of --service.
@@ -237,9 +245,13 @@ func AskHealth(ctx context.Context, cfg config.Config, service string) (HealthRe
 	if f, ok := fsm.ParseFingerprint(strings.Join(said.Get(fingerprintHeader), "")); ok {
 		keyWords = ceremony.Words(f, " ")
 	}
+	host := "it runs an older release than this program, and needs a restart: conclave help upgrade"
+	if values := said.Get(hostHeader); len(values) > 0 {
+		host = values[0]
+	}
 	return HealthReport{
 		KeyWords: keyWords, Trouble: trouble, Words: said.Get(wordsHeader), Logs: strings.Join(said.Get(logsHeader), ""),
-		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(),
+		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(), Host: host,
 		Fingerprint: strings.Join(said.Get(fingerprintHeader), ""), Disk: strings.Join(said.Get(diskHeader), ""),
 	}, nil
 }

@@ -359,3 +359,10 @@ func (k *Keeper) RestartTrouble() string {
 	defer k.restarts.mu.Unlock()
 	return k.restarts.why
 }
+
+// AwaitsCustodians reports whether this node is sealed, and has neither a restart file nor a persistent master key to try.
+func (k *Keeper) AwaitsCustodians() bool {
+	k.restarts.load()
+	file, _ := k.restarts.own()
+	return !k.Holds() && file == nil && k.cfg.Mode != Persistent
+}

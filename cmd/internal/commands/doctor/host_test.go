@@ -272,6 +272,10 @@ func TestPINBesideTheToken(t *testing.T) {
 	is(t, on(sda1, crypt), OK, "encrypted")
 	is(t, on(sdb, sda1), OK)
 	is(t, on(tmpfs, sda1), OK)
+	const credential = "/run/credentials/conclave.service/pin"
+	is(t, besideToken(c, "PIN", credential, ""), Warn, "no TPM")
+	must(t, os.MkdirAll(filepath.Join(c.root, "sys/class/tpmrm/tpmrm0"), 0o700))
+	is(t, besideToken(c, "PIN", credential, ""), OK, "only if")
 	must(t, os.WriteFile(token.Next(path), nil, 0o600))
 	is(t, on(sdb, sda1), Warn, "interrupted", "start the node")
 	must(t, os.Remove(token.Next(path)))

@@ -23,7 +23,8 @@ func (c *checkup) running(ctx context.Context) Result {
 	case c.cfg.Witness:
 		report.Trouble = "" // it never uses keys
 	}
-	troubles := slices.DeleteFunc([]string{report.Trouble, report.Disk, report.Logs}, func(text string) bool { return text == "" })
+	troubles := []string{report.Trouble, report.Host, report.Disk, report.Logs}
+	troubles = slices.DeleteFunc(troubles, func(text string) bool { return text == "" })
 	switch {
 	case len(troubles) > 0:
 		return warn(name, quote.Line(strings.Join(troubles, "; ")), "see what to do with: conclave status")

@@ -196,6 +196,8 @@ func (c *checkup) pin() Result {
 
 func pinAdvice(path string, err error) string {
 	switch {
+	case config.IsCredential(path):
+		return "check LoadCredentialEncrypted= in the unit that runs this command"
 	case errors.Is(err, os.ErrNotExist):
 		return fmt.Sprintf("write the token's PIN into %s (mode 0600); the existing token opens only with that PIN", path)
 	case errors.Is(err, os.ErrPermission):

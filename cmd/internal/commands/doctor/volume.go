@@ -20,6 +20,13 @@ func besideToken(c *checkup, name, path, found string) Result {
 	if c.cfg.HSM.Type != config.SoftType || c.sealedByTPM() {
 		return good(name, "%s", found)
 	}
+	if config.IsCredential(path) {
+		if tpms, _ := os.ReadDir(filepath.Join(c.root, "sys/class/tpmrm")); len(tpms) == 0 {
+			return warn(name, found+"; this machine has no TPM, so a systemd credential on its disk does not protect the PIN",
+				"keep the PIN on another volume, or on a tmpfs that is filled at each start: conclave help pins")
+		}
+		return good(name, "%s; a systemd credential, which protects it only if it was encrypted with the TPM", found)
+	}
 	disk, encrypted := sharedDisk(c.host, existing(path), existing(c.cfg.DataDir))
 	switch {
 	case disk == "":

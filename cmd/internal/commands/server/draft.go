@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -147,11 +148,28 @@ func (d *draftFlags) announce(cmd *cobra.Command, cfg config.Config) {
 		return
 	}
 	for _, dir := range []string{cfg.DataDir, cfg.Backup.Directory} {
-		if dir != "" && !within(filepath.Dir(packagedData), dir) && !within(packagedBackups, dir) {
+		if lines := sandboxException(dir); lines != "" {
 			cmd.PrintErrf("The service may not write to %s yet. Run \"sudo systemctl edit conclave\", and add:\n"+
-				"  [Service]\n  ReadWritePaths=%[1]q\n", dir)
+				"  [Service]\n  %s\n", dir, lines)
 		}
 	}
+}
+
+// sandboxException returns the settings that the packaged unit needs to write to a directory, or "" if it needs none.
+// The leading "-" lets the service start while the directory is absent.
+func sandboxException(dir string) string {
+	below := func(roots ...string) bool {
+		return dir != "" && slices.ContainsFunc(roots, func(root string) bool { return within(root, dir) })
+	}
+	switch {
+	case below("/usr", "/boot", "/efi", "/etc") && !below(filepath.Dir(packagedConfig)):
+		return fmt.Sprintf("ReadWritePaths=%q", "-"+dir)
+	case below("/home", "/root", "/run/user"):
+		return "ProtectHome=no"
+	case below("/tmp", "/var/tmp"):
+		return "PrivateTmp=no"
+	}
+	return ""
 }
 
 func (d *draftFlags) write() error {

@@ -103,7 +103,7 @@ func TestTheDefaultsFitThePackage(t *testing.T) {
 	state := filepath.Dir(packagedData)
 	for name, lines := range map[string][]string{
 		"conclave.service": {
-			"--config " + packagedConfig, "ReadWritePaths=-" + packagedBackups, "StateDirectory=" + filepath.Base(state), "NotifyAccess=main",
+			"--config " + packagedConfig, "ProtectSystem=full", "StateDirectory=" + filepath.Base(state), "Type=notify",
 		},
 		"conclave.tmpfiles": {"d " + state + " ", "d " + packagedBackups + " ", "d " + filepath.Dir(packagedPIN) + " "},
 	} {
@@ -113,6 +113,17 @@ func TestTheDefaultsFitThePackage(t *testing.T) {
 			if !strings.Contains(string(text), line) {
 				t.Errorf("%s lacks %q", name, line)
 			}
+		}
+	}
+}
+
+func TestOnlyProtectedDirectoriesNeedADropIn(t *testing.T) {
+	for dir, want := range map[string]string{
+		"": "", packagedData: "", "/mnt/backups": "", "/etc/conclave/backups": "", "/usr2": "",
+		"/usr/local/backups": `ReadWritePaths="-/usr/local/backups"`, "/home/b": "ProtectHome=no", "/var/tmp/b": "PrivateTmp=no",
+	} {
+		if got := sandboxException(dir); got != want {
+			t.Errorf("%q: got %q, want %q", dir, got, want)
 		}
 	}
 }

@@ -76,6 +76,7 @@ func awaitCluster(ctx context.Context, cfg config.Config, log *slog.Logger) bool
 		return true
 	}
 	log.Info("this node belongs to no cluster yet; it waits for conclave init, or for its join token", "node", cfg.Node, "file", cfg.Join.TokenFile)
+	node.ReportWaiting()
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for seen := false; ; seen = may() { // one tick more: init has yet to close the token, or the file may be half written

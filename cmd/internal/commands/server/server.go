@@ -44,9 +44,13 @@ func Command(version string) *cobra.Command {
 			}
 			signal.Ignore(syscall.SIGPIPE)              // when the reader of the log is gone, the node stays
 			stderr := cli.Unfiltered(cmd.ErrOrStderr()) // the log escapes values itself
-			out := newLogWriter(stderr, newLogger(cfg.Log, stderr))
+			logTo := newLogger
+			if isJournal(stderr) {
+				logTo = newJournalLogger
+			}
+			out := newLogWriter(stderr, logTo(cfg.Log, stderr))
 			defer out.flush()
-			log := newLogger(cfg.Log, out)
+			log := logTo(cfg.Log, out)
 			defer outliveTerminal(log)()
 			paceHeap()
 			if err := harden.Process(); err != nil {
@@ -79,6 +83,9 @@ func Command(version string) *cobra.Command {
 // loadOwn is config.LoadOwn, and prints the file's warnings.
 func loadOwn(cmd *cobra.Command, file string) (config.Config, error) {
 	for _, warning := range config.Warnings(file) {
+		if stderr := cli.Unfiltered(cmd.ErrOrStderr()); isJournal(stderr) {
+			_, _ = io.WriteString(stderr, priorityPrefix(slog.LevelWarn))
+		}
 		cmd.PrintErrf("warning: %s: %s\n", file, warning)
 	}
 	return config.LoadOwn(file)
@@ -125,4 +132,9 @@ func newLogger(cfg config.Log, w io.Writer) *slog.Logger {
 		return slog.New(slog.NewTextHandler(w, opts))
 	}
 	return slog.New(slog.NewJSONHandler(w, opts))
+}
+
+func newJournalLogger(cfg config.Log, w io.Writer) *slog.Logger {
+	out := &priorityWriter{to: w}
+	return slog.New(priorityHandler{newLogger(cfg, out).Handler(), out})
 }
