@@ -1,6 +1,9 @@
 package hsm
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Errors of the port, grouped by the moment at which they happen. Backends wrap them with %w.
 var (
@@ -26,6 +29,9 @@ var (
 	ErrUnsupported = errors.New("hsm: not supported")
 	// ErrWrappedKey: the blob or its binding does not verify. Not retried.
 	ErrWrappedKey = errors.New("hsm: the wrapped key does not verify")
+	// ErrMaterial is the ErrWrappedKey of a key whose binding verifies. It is stored as an HSM once accepted it, so
+	// another kind of HSM may be able to use it.
+	ErrMaterial = fmt.Errorf("%w: this HSM rejects its material", ErrWrappedKey)
 	// ErrInput: an input is outside its limits (digest length, message size).
 	ErrInput = errors.New("hsm: the input is not acceptable")
 	// ErrVerify: a tag, MAC, signature or ciphertext does not verify. One error for every cause, so that it is no oracle.

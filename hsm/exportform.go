@@ -58,5 +58,8 @@ func (f Form) UsesSHA1() bool { return f == FormRSASHA1 || f == FormOAEPSHA1 }
 // PadsExports reports whether a token of this model may append zeros to an exported key of the algorithm. SoftHSM
 // fills PKCS #8 to a multiple of eight bytes inside the wrapping, where its host can neither see nor remove them.
 func PadsExports(model string, a Algorithm) bool {
-	return strings.Contains(model, "SoftHSM") && a.Asymmetric() && a != Ed25519 // whose PKCS #8 has 48 bytes
+	return strings.Contains(model, "SoftHSM") && MayBePadded(a)
 }
+
+// MayBePadded reports whether SoftHSM pads keys of the algorithm. The PKCS #8 of Ed25519 has 48 bytes, and needs none.
+func MayBePadded(a Algorithm) bool { return a.Asymmetric() && a != Ed25519 }

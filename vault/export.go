@@ -29,7 +29,8 @@ type Exported struct {
 	Version   fsm.Version   `cbor:"version"`
 	Algorithm hsm.Algorithm `cbor:"algorithm"`
 	Wrapped   []byte        `cbor:"wrapped"`
-	Index     uint64        `cbor:"index"` // of a state that has the export in its log
+	Index     uint64        `cbor:"index"`              // of a state that has the export in its log
+	Unpadded  bool          `cbor:"unpadded,omitempty"` // nothing follows the key; release 0.4 never says so
 	Warnings  []string      `cbor:"-"`
 }
 
@@ -85,6 +86,9 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if n, _ := ks.plane.State().Node(out.Node); hsm.PadsExports(n.Device.HSM, out.Algorithm) {
 		out.Warnings = []string{fmt.Sprintf("SoftHSM on node %s may have appended up to 7 zero bytes to the key, which a "+
 			"strict DER parser refuses; a node with the soft token exports it without them", n.ID)}
+	} else if !out.Unpadded && hsm.MayBePadded(out.Algorithm) {
+		out.Warnings = []string{fmt.Sprintf("node %s runs an older release: if SoftHSM has ever wrapped the key, up to 7 "+
+			"zero bytes may follow it, which a strict DER parser refuses; upgrade the node, and export again", out.Node)}
 	}
 	return out, nil
 }
@@ -108,7 +112,7 @@ func (ks *Keys) exportAnywhere(ctx context.Context, q exportQuery) (Exported, er
 		}
 	}
 	out, err := ks.exportHere(ctx, q)
-	if errors.Is(err, hsm.ErrUnsupported) {
+	if errors.Is(err, hsm.ErrUnsupported) || errors.Is(err, hsm.ErrMaterial) {
 		return control.AskOthers[Exported](ctx, ks.plane, ks.plane.AskTimeout(), kindExport, q, err)
 	}
 	return out, err
@@ -135,6 +139,7 @@ func (ks *Keys) exportHere(ctx context.Context, q exportQuery) (Exported, error)
 	}
 	return Exported{
 		Node: ks.plane.Node, Version: sel.Version.Version, Algorithm: hsm.Algorithm(sel.Key.Algorithm), Wrapped: wrapped, Index: sel.Index,
+		Unpadded: !hsm.PadsExports(ks.model, hsm.Algorithm(sel.Key.Algorithm)),
 	}, nil
 }
 

@@ -1,6 +1,7 @@
 package vault_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
@@ -89,5 +91,47 @@ func TestTheCloudsFormsNeedLevel3(t *testing.T) {
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "needs feature level 3") {
 			t.Errorf("%s: %v", form, err)
 		}
+	}
+}
+
+// rejectsMaterial is a token that does not accept a key that others do.
+type rejectsMaterial struct{ keyuse.Port }
+
+func (rejectsMaterial) Export(context.Context, hsm.WrappedKey, hsm.Recipient) ([]byte, error) {
+	return nil, hsm.ErrMaterial
+}
+
+// olderExporters are peers whose answers do not say that the padding was removed.
+type olderExporters struct{ control.Peers }
+
+func (p olderExporters) Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) ([]byte, error) {
+	answer, err := p.Peers.Call(ctx, to, kind, payload)
+	return bytes.ReplaceAll(answer, []byte("unpadded"), []byte("whatever")), err
+}
+
+func TestAnExportPassesNodesThatRejectTheKey(t *testing.T) {
+	w := cluster{vaulttest.Found(t), t}
+	w.Alter = func(c *vault.Config) {
+		if c.Keys = guard.KeysOf(rejectsMaterial{c.Token.(keyuse.Port)}); c.Node == "n3" {
+			c.Peers = olderExporters{c.Peers}
+		}
+	}
+	n2, n3 := w.Join("n2"), w.Join("n3")
+	w.Genesis()
+	w.Unseal()
+	w.createExportable(n2, "odd", hsm.ECDSAP256)
+	public := &rsa.PublicKey{N: new(big.Int).SetBit(big.NewInt(1), 3071, 1), E: 65537}
+	export := vault.Export{Name: "odd", Recipient: w.recipientIn(hsm.FormRSA, public)}
+	for warnings, n := range []*vaulttest.Node{n2, n3} {
+		out, err := n.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
+		if err != nil || out.Node != "n1" || len(out.Warnings) != warnings {
+			t.Errorf("exported by %q with %q, want %d warnings: %v", out.Node, out.Warnings, warnings, err)
+		}
+	}
+	_, err := n2.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
+	w.must(err)
+	_, err = n2.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
+	if !errors.Is(err, hsm.ErrMaterial) || !strings.Contains(err.Error(), "node n3: key odd version 1") {
+		t.Errorf("no node accepts the key: %v", err)
 	}
 }

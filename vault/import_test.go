@@ -277,6 +277,7 @@ func TestAnImportIsTriedOnTheOtherNodes(t *testing.T) {
 		{what: "a good key"},
 		{what: "a rejected version", answer: &hsm.ErrWrappedKey, refused: true},
 		{what: "a failing device", answer: &hsm.ErrDevice, warned: true},
+		{what: "a paused node", answer: &control.ErrOutcomeUnknown, warned: true},
 		{what: "a sealed node", answer: &hsm.ErrSealed, warned: true},
 		{what: "an unreachable node", answer: &hsm.ErrWrappedKey, down: true, warned: true},
 	} {
@@ -297,6 +298,9 @@ func TestAnImportIsTriedOnTheOtherNodes(t *testing.T) {
 		if errors.Is(err, hsm.ErrInput) != c.refused || (versions() == before) != c.refused ||
 			(len(*in.Warnings) == 1) != c.warned || strings.Contains(fmt.Sprint(err, *in.Warnings), "n3") != (c.answer != nil) {
 			t.Errorf("%s: %d versions, warnings %q, %v", c.what, versions(), *in.Warnings, err)
+		}
+		if strings.Contains(fmt.Sprint(*in.Warnings), "request id") {
+			t.Errorf("%s: a finished import must not be repeated: %q", c.what, *in.Warnings)
 		}
 	}
 	w.Up("n3")

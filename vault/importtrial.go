@@ -2,6 +2,7 @@ package vault
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,6 +20,9 @@ func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported
 		return made, err
 	}
 	warnings, err := ks.tryOnOthers(ctx, made, q.Algorithm)
+	for _, warning := range warnings { // some clients show none
+		ks.plane.Logger.Warn("a key to be imported was not tried on every node", "key", q.Name, "err", warning)
+	}
 	if w.Warnings != nil {
 		*w.Warnings = warnings
 	}
@@ -51,6 +55,9 @@ func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorith
 	for _, t := range trials {
 		if t.rejected {
 			return nil, rejectedImport(t.node, alg)
+		}
+		if errors.Is(t.err, control.ErrOutcomeUnknown) { // its advice to repeat the request is not meant for the importer
+			t.err = errors.New("it did not answer")
 		}
 		if t.err != nil {
 			warnings = append(warnings,

@@ -80,7 +80,7 @@ func TestFindings(t *testing.T) {
 		"NO_ECDH":           func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
 		"SENSITIVE_DERIVED": func(f *pkcs11.Findings) { f.ExchangeKey = "software" },
 		"OAEP_SHA256": func(f *pkcs11.Findings) {
-			f.ImportForms, f.ExportForms = []string{"rsa-aes"}, []string{"rsa-aes"}
+			f.ImportForms, f.ExportForms = []string{"rsa-aes"}, []string{"rsa-aes", "rsa-oaep"}
 		},
 		"NO_OAEP":            func(f *pkcs11.Findings) { f.ImportForms, f.ExportForms = []string{}, []string{} },
 		"STRICT_PUBLIC_KEYS": func(f *pkcs11.Findings) { f.StrictPublicKeys = true },
@@ -95,7 +95,7 @@ func TestFindings(t *testing.T) {
 			want := pkcs11.Findings{
 				Firmware: got.Firmware, Checks: got.Checks, KeyWrap: "CKM_AES_KEY_WRAP_PAD", SecretImport: "C_CreateObject", ExchangeKey: "device",
 				IV: "12 bytes, chosen by the caller", OpensLongIV: true, MaxBytes: hsm.MaxMessage + hsm.MaxAAD, MaxAADBytes: hsm.MaxAAD,
-				ImportForms: []string{"rsa-aes-sha1"}, ExportForms: []string{"rsa-aes-sha1"},
+				ImportForms: []string{"rsa-aes-sha1"}, ExportForms: []string{"rsa-aes-sha1", "rsa-oaep-sha1"},
 			}
 			differs(&want)
 			if diff := cmp.Diff(want, got); diff != "" {

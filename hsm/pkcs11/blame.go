@@ -109,7 +109,7 @@ func (s *session) judgeBlob(ctx context.Context, a *algorithm, step func() error
 		}
 	}
 	s.token.log.Debug("an unwrapped key is not what its binding says", "algorithm", a.id, "err", err)
-	return fmt.Errorf("%w: its material", hsm.ErrWrappedKey)
+	return hsm.ErrMaterial
 }
 
 // checkKnown unwraps a pair that is known to be good, under a key that is no master, and examines it as one that is opened. For secret

@@ -101,12 +101,11 @@ func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err
 	if err := to.Takes(a.id); err != nil {
 		return hash, err
 	}
-	if form.UsesSHA1() { // the probe names each hash by its form with a temporary AES key
-		form = hsm.FormRSASHA1
-	} else if form.Direct() {
-		form = hsm.FormRSA
+	formOf := oaepHash.withAES
+	if form.Direct() {
+		formOf = oaepHash.direct
 	}
-	if hash, err = s.token.oaep.out.find(form); err == nil && s.outbound == 0 {
+	if hash, err = s.token.oaep.out.findAmong(formOf, form); err == nil && s.outbound == 0 {
 		err = errors.New("an earlier release stored its master key, so it exports only after the node was sealed and unsealed again")
 	}
 	if err != nil {

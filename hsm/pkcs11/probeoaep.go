@@ -25,22 +25,37 @@ type oaepSupport struct{ in, out oaepTrials }
 type oaepTrials []error
 
 // forms lists the forms that work, the best first.
-func (trials oaepTrials) forms() []string {
+func (trials oaepTrials) forms(formOf func(oaepHash) hsm.Form) []string {
 	forms := []string{}
 	for i, err := range trials {
 		if err == nil {
-			forms = append(forms, oaepHashes[i].form.Name())
+			forms = append(forms, formOf(oaepHashes[i]).Name())
 		}
 	}
 	return forms
 }
 
+// withAES is the form in which OAEP with this hash carries a temporary AES key.
+func (h oaepHash) withAES() hsm.Form { return h.form }
+
+// direct is the form in which a secret is directly under OAEP with this hash.
+func (h oaepHash) direct() hsm.Form {
+	if h.form.UsesSHA1() {
+		return hsm.FormOAEPSHA1
+	}
+	return hsm.FormOAEP
+}
+
 // find returns the hash of a form that works, or of the best one for an empty form. The error says what is missing, and what works.
 func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
+	return trials.findAmong(oaepHash.withAES, form)
+}
+
+func (trials oaepTrials) findAmong(formOf func(oaepHash) hsm.Form, form hsm.Form) (oaepHash, error) {
 	var missing faults
 	for i, err := range trials {
 		switch hash := oaepHashes[i]; {
-		case form != "" && form != hash.form:
+		case form != "" && form != formOf(hash):
 		case err == nil:
 			return hash, nil
 		default: // %v: the device's answer at the probe says nothing about the present call
@@ -50,7 +65,7 @@ func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
 	if missing == nil {
 		missing = faults{fmt.Errorf("the form %s is not available on PKCS #11 devices, which need an RSA key", form.Name())}
 	}
-	if forms := trials.forms(); len(forms) > 0 {
+	if forms := trials.forms(formOf); len(forms) > 0 {
 		return oaepHash{}, fmt.Errorf("%w; this device has the form %s", missing, forms[0])
 	}
 	return oaepHash{}, missing

@@ -171,6 +171,10 @@ func TestAMissingFormIsNamed(t *testing.T) {
 					t.Errorf("%s: %v, want %q", mode, err, want)
 				}
 			}
+			_, err = token.Export(t.Context(), k, recipient(t, hsm.FormOAEP))
+			if want := strings.Replace(want, "rsa-aes", "rsa-oaep", 1); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", mode, err, want)
+			}
 			if err := hsm.Imports(token, hsm.AES256GCM); (err != nil) != (mode == "NO_OAEP") {
 				t.Errorf("%s: the capability: %v", mode, err)
 			}

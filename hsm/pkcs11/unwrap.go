@@ -16,7 +16,7 @@ import (
 )
 
 // errMaterial: what the blob holds is no key of the algorithm, or not the one whose public key is bound to it.
-var errMaterial = fmt.Errorf("%w: its material", hsm.ErrWrappedKey)
+var errMaterial = hsm.ErrMaterial
 
 // unwrapKey checks everything that can be checked before the device sees the blob, then unwraps it and checks the copy. The
 // caller is counted in.

@@ -67,7 +67,7 @@ func TestSeedForms(t *testing.T) {
 		for i := range der[:22] {
 			bad := bytes.Clone(der)
 			bad[i] ^= 1
-			if _, err := soft.ParsePrivate(alg, bad); !errors.Is(err, hsm.ErrWrappedKey) {
+			if _, err := soft.ParsePrivate(alg, bad); !errors.Is(err, hsm.ErrMaterial) {
 				t.Errorf("%s, byte %d changed: %v", alg, i, err)
 			}
 		}

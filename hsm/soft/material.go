@@ -101,7 +101,7 @@ func (a algorithm) marshal(seed, public []byte) ([]byte, error) {
 }
 
 // errMaterial: unwrapped bytes are no key of the algorithm, or not the one whose public key is bound to them.
-var errMaterial = fmt.Errorf("%w: its material is invalid", hsm.ErrWrappedKey)
+var errMaterial = hsm.ErrMaterial
 
 // openMaterial makes a usable key of unwrapped bytes, which the caller wipes.
 func openMaterial(alg hsm.Algorithm, material, spki []byte, r *region) (wiper, error) {

@@ -83,6 +83,7 @@ var outcomes = map[string]struct {
 	"hsm.ErrSealed":      {hsm.ErrSealed, outcome{kind.Sealed, codes.FailedPrecondition, 7}},
 	"hsm.ErrLost":        {hsm.ErrLost, outcome{kind.Sealed, codes.FailedPrecondition, 7}},
 	"hsm.ErrHandle":      {hsm.ErrHandle, outcome{kind.Unavailable, codes.Unavailable, 6}},
+	"hsm.ErrMaterial":    {hsm.ErrMaterial, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"hsm.ErrDevice":      {hsm.ErrDevice, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"hsm.ErrUnsupported": {hsm.ErrUnsupported, outcome{kind.Unsupported, codes.Unimplemented, 2}},
 	"hsm.ErrInput":       {hsm.ErrInput, outcome{kind.InvalidArgument, codes.InvalidArgument, 2}},

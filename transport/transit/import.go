@@ -66,7 +66,7 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 		return nil, r.err
 	}
 	reply, err := r.keys.ImportKey(ctx, req)
-	r.warnings = append(r.warnings, reply.GetWarnings()...)
+	r.notices = reply.GetWarnings()
 	r.warnOfRotation(reply.GetKey())
 	return nil, err
 }
@@ -86,7 +86,7 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 		next.Form = form
 		var reply *vaultpb.KeyReply
 		reply, err = r.keys.ImportKey(ctx, next)
-		r.warnings = append(r.warnings, reply.GetWarnings()...)
+		r.notices = reply.GetWarnings()
 	}
 	return nil, err
 }

@@ -61,6 +61,7 @@ type request struct {
 	code      int    // of the answer; 0: 200
 	auth      object // of a login
 	warnings  []string
+	notices   []string // warnings that must not turn a 204 into a 200, so they also travel in a header
 
 	restricted []uint32 // the key versions whose use the request has ended or narrowed; 0 stands for all
 
@@ -350,6 +351,9 @@ func (r *request) reply(w http.ResponseWriter, id string, answer any) {
 	if ignored := r.unread(); len(ignored) > 0 {
 		r.warn("Endpoint ignored these unrecognized parameters: %.200s", fmt.Sprint(ignored))
 	}
+	for _, notice := range r.notices {
+		w.Header().Add("Warning", fmt.Sprintf("299 - %+q", notice)) // RFC 7234 §5.5
+	}
 	code := max(r.code, http.StatusOK)
 	if d, is := answer.(document); is {
 		w.Header().Set("Content-Type", d.contentType)
@@ -358,6 +362,7 @@ func (r *request) reply(w http.ResponseWriter, id string, answer any) {
 	} else if whole, is := answer.(plain); is {
 		write(w, code, whole)
 	} else if answer != nil || r.auth != nil || r.warnings != nil {
+		r.warnings = append(r.warnings, r.notices...)
 		envelope := object{"request_id": id, "lease_id": "", "renewable": false, "lease_duration": 0, "wrap_info": nil, "warnings": r.warnings}
 		if of, is := answer.(results); is {
 			of.write(w, code, envelope)

@@ -33,6 +33,7 @@ type world struct {
 	admin   *client.Client
 	callers map[string][]tls.Certificate
 	calls   int
+	header  http.Header // of the latest answer to call
 }
 
 func start(t testing.TB) *world {
@@ -71,6 +72,7 @@ func (w *world) call(who, method, path, body string, headers ...string) (int, st
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	w.must(nil, err)
+	w.header = resp.Header
 	return resp.StatusCode, string(text)
 }
 
@@ -251,6 +253,23 @@ func TestARefusedConfigurationEndsNothingForGood(t *testing.T) {
 func (w *world) imports(code int, who, path string, secret []byte, more ...string) {
 	w.t.Helper()
 	w.expect(code, "", who, "PUT", "transit/"+path, fmt.Sprintf(`{"ciphertext": %q%s}`, w.wrapped(who, secret), strings.Join(more, "")))
+}
+
+func TestANodeThatCannotTryAnImportChangesNoStatus(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	w := start(t)
+	w.Join("n3") // it stays sealed
+	for _, path := range []string{"keys/k/import", "keys/k/import_version"} {
+		w.imports(204, "owner", path, []byte(rand.Text()+"padded"))
+		if got := w.header.Get("Warning"); !strings.HasPrefix(got, `299 - "node n3 could not try`) {
+			t.Errorf("%s: the header is %q", path, got)
+		}
+	}
+	body := fmt.Sprintf(`{"ciphertext": %q, "unknown": 1}`, w.wrapped("owner", []byte(rand.Text()+"padded")))
+	w.expect(200, "node n3 could not try", "owner", "PUT", "transit/keys/other/import", body)
 }
 
 // TestImportedVersions: who adds one could rewrap old data to it and read that, so he needs the right to decrypt. And Vault ignores a context where a key is not derived.

@@ -87,7 +87,7 @@ var named = []struct {
 	{"token", ErrToken}, {"clock", ErrClock}, {"deadline", context.DeadlineExceeded}, {"canceled", context.Canceled},
 	{"input", hsm.ErrInput}, {"unsupported", hsm.ErrUnsupported},
 	{"key-state", guard.ErrKeyState}, {"needs-approval", guard.ErrNeedsApproval}, {"no-lease", guard.ErrNoLease}, {"fenced", guard.ErrFenced},
-	{"disk", ErrDisk}, {"bug", ErrBug},
+	{"disk", ErrDisk}, {"bug", ErrBug}, {"material", hsm.ErrMaterial},
 	{"cannot-ask", guard.ErrUnavailable}, {"import-keys", ErrImportKeys}, {"not-enrolled", ErrNotEnrolled},
 	{"wrong-key", guard.ErrWrongKey}, {"device", hsm.ErrDevice}, {"device-closed", hsm.ErrClosed}, {"dropped", hsm.ErrHandle}, {"usage-full", usage.ErrFull}, {"not-forwarded", guard.ErrNotForwarded},
 }

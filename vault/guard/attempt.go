@@ -104,6 +104,17 @@ func (g *Guard) open(ctx context.Context, sel Selected) (Key, func(), error) {
 			key, err = g.cfg.Keys.port.Open(ctx, k)
 			return err
 		})
-		return key, err
+		return key, sel.explain(err)
 	})
+}
+
+// explain adds the key's name to a token's refusal to unwrap it.
+func (sel Selected) explain(err error) error {
+	if !errors.Is(err, hsm.ErrWrappedKey) {
+		return err
+	}
+	if errors.Is(err, hsm.ErrMaterial) {
+		err = fmt.Errorf("%w; use a node with the kind of HSM that imported it", err)
+	}
+	return fmt.Errorf("key %s version %d: %w", sel.Key.Name, sel.Version.Version, err)
 }

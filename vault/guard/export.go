@@ -33,7 +33,7 @@ func (g *Guard) Export(ctx context.Context, req Request, to hsm.Recipient, recor
 				return err
 			})
 			if err != nil {
-				return nil, err
+				return nil, sel.explain(err)
 			}
 			return record(ctx, sel), nil
 		})

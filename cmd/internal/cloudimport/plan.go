@@ -137,8 +137,11 @@ func (p Plan) choose(r Request, expected string) (method, error) {
 			expected, r.Algorithm), "a new wrapping key for "+strings.Join(names, " or "))
 	}
 	try := "the same command without --form; if no HSM of the cluster has that wrapping, this key cannot go to " + r.Cloud.Title()
+	sameHash := slices.IndexFunc(p.methods, func(m method) bool { return m.form.UsesSHA1() && r.Form.UsesSHA1() })
 	if i := slices.IndexFunc(p.methods, func(m method) bool { return m.form == r.Form }); i >= 0 {
 		try = clouds[r.Cloud].request(p, p.methods[i])
+	} else if request := clouds[r.Cloud].request; sameHash >= 0 && request != nil && p.methods[sameHash].name != expected {
+		try = request(p, p.methods[sameHash]) // a caller asks for SHA-1 because the device lacks the default
 	}
 	return method{}, cli.BadArgument(fmt.Sprintf("%s expects this key in %s, which is not the form %s",
 		r.Cloud.Title(), cmp.Or(expected, strings.Join(names, " or ")), r.Form.Name()), try)

@@ -199,6 +199,10 @@ func TestADeviceThatLacksTheFormIsToldTheWayOn(t *testing.T) {
 	if try := kind.Metadata(err)[kind.MetaTry]; !strings.Contains(try, "--import-method rsa-oaep-3072-sha1-aes-256") {
 		t.Errorf("a job for another form: %v; try %s", err, try)
 	}
+	_, err = asked{"aws", aes, key, id, hsm.FormRSASHA1}.prepare()
+	if try := kind.Metadata(err)[kind.MetaTry]; !strings.Contains(try, "--form rsa-oaep-sha1") {
+		t.Errorf("a secret in the form for private keys: %v; try %s", err, try)
+	}
 }
 
 func TestAzureGetsItsTransferFile(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
@@ -38,6 +39,12 @@ type FailedKey struct {
 	Key     fsm.KeyName `json:"key"`
 	Version fsm.Version `json:"version"`
 	Error   string      `json:"error"`
+
+	intact bool // this machine's token cannot use it, but another may
+}
+
+func failedKey(name fsm.KeyName, v fsm.Version, err error) FailedKey {
+	return FailedKey{name, v, err.Error(), errors.Is(err, hsm.ErrMaterial) || errors.Is(err, hsm.ErrUnsupported)}
 }
 
 // Rehearse opens a backup with custodians' shares, and each key in it, and uses none. Once there are enough shares all that this machine has of it goes, whatever happens.
@@ -147,7 +154,7 @@ func tryUnder(ctx context.Context, t token.Token, state *fsm.State, master *hsm.
 					return ctx.Err()
 				}
 				if err != nil {
-					done.Failed = append(done.Failed, FailedKey{k.Name, v.Version, err.Error()})
+					done.Failed = append(done.Failed, failedKey(k.Name, v.Version, err))
 					continue
 				}
 				done.Opened++
@@ -187,7 +194,14 @@ func (done Rehearsed) Err() error {
 	if len(done.Failed) == 0 {
 		return nil
 	}
+	damaged := slices.DeleteFunc(slices.Clone(done.Failed), func(k FailedKey) bool { return k.intact })
+	if len(damaged) == 0 {
+		return kind.New(kind.NotVerified, fmt.Sprintf("the shares fit and the backup opens, but this machine's token rejects "+
+			"%d key versions; the first belongs to %s: %s", len(done.Failed), done.Failed[0].Key, done.Failed[0].Error),
+			map[string]string{kind.MetaTry: "rehearse on a device or token of the kind that uses these keys in the cluster; " +
+				"they do not block a restore of the other keys"})
+	}
 	return kind.New(kind.NotVerified, fmt.Sprintf("%d key versions cannot be unwrapped; the first belongs to %s: %s",
-		len(done.Failed), done.Failed[0].Key, done.Failed[0].Error),
+		len(damaged), damaged[0].Key, damaged[0].Error),
 		map[string]string{kind.MetaTry: "another backup, and save a new one now: conclave backup save FILE"})
 }

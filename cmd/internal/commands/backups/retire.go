@@ -110,8 +110,10 @@ func retire(cmd *cobra.Command, env *cli.Env, c *client.Client, s *vaultpb.Statu
 }
 
 func retired(r *vaultpb.Rotation) string {
+	const next = "\nNext, rehearse a restore of the new backup (conclave help rotate-master).\n" +
+		"Then each custodian drops the old share: conclave ceremony forget --identity FILE\n"
 	if r.GetStep() != string(fsm.StepDone) {
-		return advice.RotationStep(r) + "\n"
+		return advice.RotationStep(r) + "\n" + next
 	}
 	text := fmt.Sprintf("Master generation %d is destroyed. Receipts: %s.\n", r.GetFormerGeneration(), strings.Join(r.GetReceipts(), ", "))
 	if len(r.GetExcept()) > 0 {
@@ -120,6 +122,5 @@ func retired(r *vaultpb.Rotation) string {
 	if note := advice.FirstPostQuantum(r); note != "" {
 		text += "\n" + note + "\n"
 	}
-	return text + "\nNext, rehearse a restore of the new backup (conclave help rotate-master).\n" +
-		"Then each custodian drops the old share: conclave ceremony forget --identity FILE\n"
+	return text + next
 }

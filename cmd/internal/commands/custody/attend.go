@@ -120,6 +120,7 @@ func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitatio
 	if err != nil { // the share must be kept all the same
 		next = "unseal the cluster once the problem below is solved:"
 	}
-	text := masterMade(custodian.CeremonyOf(held).Roster) + whatYouHold([]string{h.Path()}, next+"\n\n  conclave unseal --identity "+h.Path())
+	text := masterMade(custodian.CeremonyOf(held).Roster) +
+		whatYouHold([]string{h.Path()}, destroyCopies, next+"\n\n  conclave unseal --identity "+h.Path())
 	return cmp.Or(err, env.PrintText(newCeremonyView(held), text))
 }

@@ -107,8 +107,11 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	}
 	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them can unseal the cluster.\n\n", custodian.CustodianNames(c.Roster),
 		c.Roster.Threshold)
+	forget := "Only if that succeeds, delete your old share, if you had one:\n\n" +
+		"  conclave ceremony forget --identity " + strings.Join(files, " --identity ")
 	if c.Purpose == fsm.PurposeRotation {
-		text += whatYouHold(files, advice.RotationStep(d.Rotation))
+		text += whatYouHold(files, keepACopy, advice.RotationStep(d.Rotation)) +
+			"\n4. After retire-master, rehearse a restore of the new backup together (conclave help rotate-master). " + forget + "\n"
 		if note := cmp.Or(custodian.ClassicalWarning(c), advice.FirstPostQuantum(d.Rotation)); note != "" {
 			text += "\n" + note + "\n"
 		}
@@ -117,7 +120,6 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	if out := custodian.SharesOutside(d.Chain, c.Roster); out != "" {
 		text += "Warning: " + out + "\n\n"
 	}
-	return text + whatYouHold(files, "an administrator saves a backup, and you rehearse a restore of it together "+
-		"(conclave help custodians). Only if that succeeds, delete your old share, if you had one:\n\n"+
-		"  conclave ceremony forget --identity "+strings.Join(files, " --identity "))
+	return text + whatYouHold(files, keepACopy, "an administrator saves a backup, and you rehearse a restore of it together "+
+		"(conclave help custodians). "+forget)
 }

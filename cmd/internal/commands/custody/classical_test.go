@@ -45,6 +45,7 @@ func (w *watched) rotates() string {
 	w.t.Helper()
 	e := &terminal{t: w.t, cluster: w.cluster}
 	w.must(e.run("ceremony", "rotate-master", "--reason", "due", "--identity", w.people.paths["alice"], "--identity", w.people.paths["bob"]))
+	wantInOrder(w.t, e.text, "keep one until", "rehearse a restore", "conclave ceremony forget")
 	return e.stderr.String() + e.text
 }
 

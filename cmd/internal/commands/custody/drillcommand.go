@@ -89,7 +89,7 @@ func forgetCommand(env Env) *cobra.Command {
 	cmd.Flags().StringVar(&aborted, "ceremony", "",
 		"delete only the share from the aborted ceremony with this `id`; do not use after a restore, when newer backups may need it")
 	cmd.Flags().BoolVar(&sure, "backups-replaced", false,
-		"confirm that a later backup is verified and no earlier one is needed (prompts if omitted)")
+		"confirm that a restore of a later backup was rehearsed and no earlier one is needed (prompts if omitted)")
 	f.register(cmd)
 	return cmd
 }

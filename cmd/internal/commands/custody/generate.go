@@ -144,8 +144,8 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 	switch {
 	case c.Phase == fsm.PhaseDone:
 		return masterMade(r) +
-			whatYouHold(files, fmt.Sprintf("%d custodians unseal the cluster. To take part, run:\n\n  conclave unseal --identity %s", r.Threshold,
-				strings.Join(files, " --identity ")))
+			whatYouHold(files, destroyCopies, fmt.Sprintf("%d custodians unseal the cluster. To take part, run:\n\n"+
+				"  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
 	case len(files) > 0:
 		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n",
 			custodian.TimeLeft(c, time.Now()))
@@ -155,9 +155,15 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 		custodian.TimeLeft(c, time.Now()), custodian.CustodianNames(r), custodian.WordsOf(r))
 }
 
+// What to do with older copies of an identity file, after a cluster's first shares and after later ones.
+const (
+	destroyCopies = "are worthless to you: destroy them once you have new ones"
+	keepACopy     = "lack the new share. If they hold an old share, keep one until a restore of a new backup has been rehearsed"
+)
+
 // whatYouHold is the three things that a custodian must know when he has got a share.
-func whatYouHold(files []string, next string) string {
-	return fmt.Sprintf("1. Your share is now in %s. Copies of that file made before now are worthless to you: destroy them once you "+
-		"have new ones.\n\n2. Copy it to two places that only you can access. Keep its passphrase somewhere else.\n\n"+
-		"3. Next, %s\n", strings.Join(files, " and "), next)
+func whatYouHold(files []string, oldCopies, next string) string {
+	return fmt.Sprintf("1. Your share is now in %s. Copies of that file made before now %s.\n\n"+
+		"2. Copy it to two places that only you can access. Keep its passphrase somewhere else.\n\n"+
+		"3. Next, %s\n", strings.Join(files, " and "), oldCopies, next)
 }

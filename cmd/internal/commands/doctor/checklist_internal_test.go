@@ -36,6 +36,10 @@ func TestTheClustersChecklist(t *testing.T) {
 	if r := newReport("", "", true, checklist(s)); !r.OK || !strings.Contains(r.text(), "controls n2 (seal: peers) can") {
 		t.Errorf("--strict must pass, and name n2:\n%s", r.text())
 	}
+	if r := newReport("", "", true, checklist(s)); !strings.Contains(r.text(), "NOTE  device boundary") ||
+		r.Checks[3].Status != NotApplicable {
+		t.Errorf("only the text must mark the gap: %+v\n%s", r.Checks[3], r.text())
+	}
 	n2.Seal = "ceremony"
 	is(t, checklist(s)[3], OK, "only in ceremonies")
 }

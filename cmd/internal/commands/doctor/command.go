@@ -194,11 +194,14 @@ func (r Report) err() error {
 	return fmt.Errorf("%s", text)
 }
 
+// noted exists only in the text. It is a check without a verdict that still has advice, which must not look skipped.
+const noted Status = "note"
+
 // marks are the statuses in the table, of one width.
-var marks = map[Status]string{OK: "ok  ", NotApplicable: "-   ", Warn: "WARN", Fail: "FAIL"}
+var marks = map[Status]string{OK: "ok  ", NotApplicable: "-   ", noted: "NOTE", Warn: "WARN", Fail: "FAIL"}
 
 // severity is the order in which people read: what is to be done stands last, where the terminal ends.
-var severity = []Status{OK, NotApplicable, Warn, Fail}
+var severity = []Status{OK, NotApplicable, noted, Warn, Fail}
 
 // text is the report for people: a line for each check, and below it what to do.
 func (r Report) text() string {
@@ -208,6 +211,11 @@ func (r Report) text() string {
 	}
 	var b strings.Builder
 	checks := slices.Clone(r.Checks)
+	for i, c := range checks {
+		if c.Status == NotApplicable && c.Advice != "" {
+			checks[i].Status = noted
+		}
+	}
 	slices.SortStableFunc(checks, func(a, b Result) int { return slices.Index(severity, a.Status) - slices.Index(severity, b.Status) })
 	for _, c := range checks {
 		fmt.Fprintf(&b, "%s  %-*s  %s\n", marks[c.Status], width, c.Name, oneLine(c.Found))

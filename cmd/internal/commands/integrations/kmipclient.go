@@ -112,7 +112,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
-	if err := warnOfNesting(cmd.Context(), e, c, name, site.folder); err != nil {
+	if err := warnOfNesting(cmd.Context(), e, c, name, site.folder, actions); err != nil {
 		return err
 	}
 	if err := warnOfFetching(cmd.Context(), e, c, name, site.folder, slices.Contains(actions, fsm.OpFetch.Verb())); err != nil {

@@ -102,18 +102,34 @@ func warnOfFetching(ctx context.Context, e *cli.Env, c *client.Client, name, fol
 }
 
 // warnOfNesting names other clients whose folders contain this one or lie within it, because a grant covers everything below its path.
-func warnOfNesting(ctx context.Context, e *cli.Env, c *client.Client, name, folder string) error {
+func warnOfNesting(ctx context.Context, e *cli.Env, c *client.Client, name, folder string, verbs []string) error {
 	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch, fsm.OpObjectDecrypt)
+	gets := func(d *fsm.Deed) bool { return slices.Contains(verbs, d.Action.Verb()) }
 	for _, g := range grants {
+		has := (&fsm.Rule{Actions: g.GetActions()}).Names
 		switch {
 		case g.GetWho() == name || g.GetPath() == folder:
 		case fsm.Scope(folder).Contains(fsm.Scope(g.GetPath())):
-			e.Say("warning: %s can also fetch and destroy the objects of %s, because %s contains %s", name, g.GetWho(), folder, g.GetPath())
+			e.Say("warning: %s can also %s the objects of %s, because %s contains %s",
+				name, access(gets), g.GetWho(), folder, g.GetPath())
 		default:
-			e.Say("warning: %s can also fetch the objects of %s, because %s contains %s", g.GetWho(), name, g.GetPath(), folder)
+			e.Say("warning: %s can also %s the objects of %s, because %s contains %s",
+				g.GetWho(), access(has), name, g.GetPath(), folder)
 		}
 	}
 	return err
+}
+
+// access says what a client's grant allows it to do with objects.
+func access(allows func(*fsm.Deed) bool) string {
+	text := "use"
+	if allows(fsm.OpFetch.Deed()) {
+		text = "fetch"
+	}
+	if allows(fsm.ActionDestroyObject.Deed()) {
+		text += " and destroy"
+	}
+	return text
 }
 
 // folderGrants lists the grants of a query that allow one of some actions on a path.

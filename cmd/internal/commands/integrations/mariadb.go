@@ -74,7 +74,7 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 	if err := cli.KeepCA(site.ca, credentials.CertificatePEM(authority.GetCertificate())); err != nil {
 		return err
 	}
-	if err := warnOfNesting(ctx, e, c, site.name, site.folder); err != nil {
+	if err := warnOfNesting(ctx, e, c, site.name, site.folder, []string{fsm.OpFetch.Verb()}); err != nil {
 		return err
 	}
 	if err := warnOfFetching(ctx, e, c, site.name, site.folder, true); err != nil {

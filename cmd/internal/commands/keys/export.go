@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -167,7 +168,26 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	if err != nil {
 		return ifUnsupported(err, plan.Alternative())
 	}
-	return x.deliverForCloud(plan, files, reply)
+	if err := x.deliverForCloud(plan, files, reply); err != nil {
+		return err
+	}
+	if len(reply.GetWarnings()) == 0 && hsm.MayBePadded(hsm.Algorithm(reply.GetAlgorithm())) {
+		status, _ := c.Status(cmd.Context(), &vaultpb.StatusRequest{}) // a warning must not fail a finished export
+		if mayPad(status, reply) {
+			e.Say("warning: node %s does not remove SoftHSM's padding: if SoftHSM has ever wrapped the key, a strict DER "+
+				"parser may refuse it; upgrade the nodes, and export again", reply.GetNode())
+		}
+	}
+	return nil
+}
+
+// mayPad judges the exporter by the cluster's status, because a reply from release 0.4 has no warnings.
+func mayPad(status *vaultpb.StatusReply, reply *vaultpb.ExportKeyReply) bool {
+	const removesPadding = 4 // the feature level of the first release that does
+	return slices.ContainsFunc(status.GetNodes(), func(n *vaultpb.NodeStatus) bool {
+		older := n.GetVersion() != "" && n.GetUnderstands() < removesPadding
+		return n.GetId() == reply.GetNode() && (older || hsm.PadsExports(n.GetHsm(), hsm.Algorithm(reply.GetAlgorithm())))
+	})
 }
 
 // files names the files of the import command, and checks those that are to be written.
