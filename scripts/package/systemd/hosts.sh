@@ -77,7 +77,8 @@ form_cluster() {
     printf "%s\n" alice bob carol | xargs -P 3 -n 1 conclave ceremony generate --roster $roster --passphrase-file pass --identity
     for who in alice bob; do conclave unseal --identity $who --passphrase-file pass; done'
   for n in 1 2 3; do soon on 1 "conclave node can-restart n$n"; done
-  on 1 'conclave key create k --algorithm ecdsa-p256
+  on 1 'conclave client-cert authority --out admin/ca.crt
+    conclave key create k --algorithm ecdsa-p256
     conclave client-cert issue --role user --name app --out app/
     conclave grant app user k'
 }
