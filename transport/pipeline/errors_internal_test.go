@@ -108,6 +108,9 @@ var outcomes = map[string]struct {
 	"ceremony.ErrOpen":        {fmt.Errorf("%w: %w", control.ErrShare, ceremony.ErrOpen), outcome{kind.Denied, codes.PermissionDenied, 4}},
 	"ceremony.ErrNotInRoster": {fmt.Errorf("%w: %w", control.ErrShare, ceremony.ErrNotInRoster), outcome{kind.Denied, codes.PermissionDenied, 4}},
 	"ceremony.ErrEntropy":     {fmt.Errorf("%w: %w", control.ErrShare, ceremony.ErrEntropy), outcome{kind.Denied, codes.PermissionDenied, 4}},
+	"ceremony.ErrInconsistent": {
+		fmt.Errorf("%w: %w", control.ErrShare, ceremony.ErrInconsistent), outcome{kind.Denied, codes.PermissionDenied, 4},
+	},
 	// What is checked before dealing and before combining; here it would be a defect.
 	"ceremony.ErrDeal":           {ceremony.ErrDeal, outcome{hidden, codes.Internal, 1}},
 	"ceremony.ErrTooFewShares":   {ceremony.ErrTooFewShares, outcome{hidden, codes.Internal, 1}},
