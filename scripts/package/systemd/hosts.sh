@@ -50,7 +50,9 @@ boot_hosts() {
 halt_hosts() {
   local group
   [ ${#spawned[@]} -gt 0 ] || return 0
-  kill "${spawned[@]}" || true
+  # An orderly shutdown sends SIGSTOP to commands that still run. nsenter would stop with them, and never reap them.
+  kill -KILL ${inits[*]} 2>/dev/null || true
+  kill "${spawned[@]}" 2>/dev/null || true
   wait "${spawned[@]}" || true
   for group in $cgroups; do find "$group/conclave-$$"-? -depth -type d -exec rmdir {} + || true; done
 }
