@@ -128,6 +128,8 @@ func TestTheChartIsValid(t *testing.T) {
 		"keys --set replicas=2": "replicas", "keys --set replica=3": "replica", "keys --set config.node=n1": "node", "keys --set config.hsm.pin.file=x": "pin",
 		"keys --set restartAfterSeconds=5": "restartAfterSeconds", "keys --set datacenters={a}": "one for each", strings.Repeat("k", 50): "shorter name",
 		"keys --set apiNames.extra={vault:7443}": "extra", "keys --set nodeConfig.n1.witness=true": "no pod n1",
+		"keys --set backups.enabled=true,extraVolumes[0].name=backups": "rename the volume",
+		"keys --set extraContainers[0].name=conclave":                  "another name",
 	} {
 		if said := s.Refuses(t, "helm template "+args+" "+chart); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", args, said)
@@ -163,7 +165,9 @@ func TestTheNotesWarnAboutBackups(t *testing.T) {
 	for values, want := range map[string]string{
 		"backups.enabled=true":  "",
 		"backups.enabled=false": "no node makes backups",
-		"nodeConfig.conclave-1.backup.directory=/var/lib/conclave": "backup.directory of conclave-1 is on its data volume",
+		"nodeConfig.conclave-1.backup.directory=/var/lib/conclave":           "backup.directory of conclave-1 is on its data volume",
+		"config.backup.directory=/mnt/none":                                  "backup.directory of conclave-0 is on no volume",
+		"config.backup.directory=/mnt/b,extraVolumeMounts[0].mountPath=/mnt": "",
 	} {
 		_, warning, warns := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client --set "+values), "WARNING: ")
 		if warns != (want != "") || !strings.HasPrefix(warning, want) {

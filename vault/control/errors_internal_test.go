@@ -24,7 +24,7 @@ var names = map[string]error{
 	"deadline": context.DeadlineExceeded, "canceled": context.Canceled,
 	"input": hsm.ErrInput, "unsupported": hsm.ErrUnsupported, "key-state": guard.ErrKeyState, "needs-approval": guard.ErrNeedsApproval,
 	"disk": ErrDisk, "no-lease": guard.ErrNoLease, "fenced": guard.ErrFenced, "cannot-ask": guard.ErrUnavailable, "import-keys": ErrImportKeys, "not-enrolled": ErrNotEnrolled,
-	"bug":       ErrBug,
+	"bug": ErrBug, "material": hsm.ErrMaterial,
 	"wrong-key": guard.ErrWrongKey, "device": hsm.ErrDevice, "device-closed": hsm.ErrClosed, "dropped": hsm.ErrHandle, "usage-full": usage.ErrFull, "not-forwarded": guard.ErrNotForwarded,
 }
 

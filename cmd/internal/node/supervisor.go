@@ -108,10 +108,11 @@ func (n *node) showStatus(ctx context.Context, notify supervisor) error {
 	if missing != "" && ctx.Err() == nil {
 		n.log.Warn("started, but not ready; before you restart another node, run: conclave node can-restart", "why", missing)
 	}
+	wasUnsealed := false
 	for reported, checked := false, time.Now(); ctx.Err() == nil; idle(ctx, time.Second) {
 		reported = reported || notify("READY=1")
-		if missing != "" && time.Since(checked) >= checkStarted {
-			missing, checked = n.vault.Members.Readiness(ctx).Missing, time.Now()
+		if unsealed := n.vault.Seal.Holds(); missing != "" && (unsealed != wasUnsealed || time.Since(checked) >= checkStarted) {
+			missing, checked, wasUnsealed = n.vault.Members.Readiness(ctx).Missing, time.Now(), unsealed
 		}
 		show(missing)
 	}

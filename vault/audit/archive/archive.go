@@ -259,8 +259,8 @@ func (a *Archiver) findWitness(ctx context.Context) error {
 	}
 	if err != nil {
 		a.absent = true
-		return fmt.Errorf("it does not return a file that it had: %w; restore the file, or, if it is a new archive, remove %s from the "+
-			"data directory", err, filepath.Base(a.cfg.Progress))
+		return fmt.Errorf("it does not return a file that it had: %w; mount the archive, or restore the file; only if it is "+
+			"a new archive, remove %s from the data directory", err, filepath.Base(a.cfg.Progress))
 	}
 	a.present = true
 	return nil

@@ -26,6 +26,8 @@ func (c *checkup) running(ctx context.Context) Result {
 	troubles := []string{report.Trouble, report.Host, report.Disk, report.Logs}
 	troubles = slices.DeleteFunc(troubles, func(text string) bool { return text == "" })
 	switch {
+	case len(troubles) == 1 && report.Host != "": // the status does not know of replaced files
+		return warn(name, quote.Line(report.Host), "before you repair or restart it, run: conclave node can-restart "+c.cfg.Node)
 	case len(troubles) > 0:
 		return warn(name, quote.Line(strings.Join(troubles, "; ")), "see what to do with: conclave status")
 	case c.cfg.Witness:

@@ -6,6 +6,16 @@
 {{- range .Values.extraVolumeMounts -}}
 {{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/var/tmp") -}}
 {{- end -}}
+{{- range .Values.extraVolumes -}}
+{{- if and ($.Values.backups).enabled (eq (toString .name) "backups") -}}
+{{- fail "extraVolumes: the claim of backups.enabled would hide your volume backups; rename the volume" -}}
+{{- end -}}
+{{- end -}}
+{{- range concat (.Values.extraContainers | default list) (.Values.extraInitContainers | default list) -}}
+{{- if eq (toString .name) "conclave" -}}
+{{- fail "the node's container is named conclave; give the extra container another name" -}}
+{{- end -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
