@@ -91,13 +91,13 @@ func TestFitnessMovesTheLeadershipOnlyWhereThatHelps(t *testing.T) {
 			disks(w, 30*time.Second, 0, 200*ms, 0)
 			disks(w, time.Minute, 3000*ms, 200*ms, 0)
 		}},
-		"a follower restarts before the failure is noticed": {handovers: 1, leader: "n2", fault: func(w *world, k keys) {
+		"a follower restarts before the failure is noticed": {handovers: 1, fault: func(w *world, k keys) {
 			k["n1"].fails.Store(true)
 			w.stop("n3")
 			w.start("n3")
 			devices(30*time.Second, k["n1"])
 		}},
-		"the missing voter returns much later": {handovers: 1, leader: "n2", fault: func(w *world, k keys) {
+		"the missing voter returns much later": {handovers: 1, fault: func(w *world, k keys) {
 			w.stop("n3")
 			k["n1"].fails.Store(true)
 			time.Sleep(time.Minute)

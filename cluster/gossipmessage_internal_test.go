@@ -147,7 +147,10 @@ func TestGossipStreams(t *testing.T) {
 
 // FuzzGossipMessage: whatever is sealed with the key, and whatever is not, is looked at without harm.
 func FuzzGossipMessage(f *testing.F) {
-	for _, seed := range []string{"", goodPing, goodAlive, withCRC(inParts(goodPing, goodAlive)), pushPull("\x02", "\x00", goodState+goodState), "\x07\xff", "\x06\xdf\xff\xff\xff\xff"} {
+	for _, seed := range []string{
+		"", goodPing, goodAlive, withCRC(inParts(goodPing, goodAlive)), pushPull("\x02", "\x00", goodState+goodState),
+		"\x07\xff", "\x06\xdf\xff\xff\xff\xff",
+	} {
 		f.Add([]byte(seed))
 	}
 	s := testSeal(f, 1, "test")

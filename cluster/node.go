@@ -21,6 +21,9 @@ import (
 // drainTime bounds the wait for answers that raft still owes.
 const drainTime = time.Second
 
+// longestHandOver bounds the handover of a node that stops, because the packaged unit kills the process after 15 s.
+const longestHandOver = 8 * time.Second
+
 // Node is this process's part in the cluster. Its methods may be used while Run runs; before and after they return ErrStopped
 // or the zero value.
 type Node struct {
@@ -257,7 +260,7 @@ func (n *Node) handOver(ctx context.Context) {
 		return
 	}
 	// It spares the others an election, and must not take longer than one.
-	ctx, cancel := context.WithTimeout(ctx, n.timers().Heartbeat+commitFsyncs*n.quorumFsync(0))
+	ctx, cancel := context.WithTimeout(ctx, min(n.timers().Heartbeat+commitFsyncs*n.quorumFsync(0), longestHandOver))
 	defer cancel()
 	if err := n.StepDown(ctx); err != nil {
 		n.log.Debug("leadership was not handed over", "err", err)

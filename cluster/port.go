@@ -34,8 +34,8 @@ const (
 	// acceptPause is the wait after a failed accept (out of descriptors, say), so that the loop cannot spin.
 	acceptPause = 50 * time.Millisecond
 	// maxConnsPerPeer bounds those of one member and protocol. Raft keeps raftConnsPerNode and opens a few more for votes and
-	// snapshots, calls, probes and trials take four; the rest are what a broken network has left behind. One too many ends the oldest, so that the
-	// dead cannot keep the living out.
+	// snapshots, calls, probes and trials take four; the rest are what a broken network has left behind.
+	// One too many ends the oldest, so that the dead cannot keep the living out.
 	maxConnsPerPeer = 12
 	// lingerTime and lingerBytes bound how long and for how much a refused connection is kept, so that the peer reads the alert: closing
 	// a connection with unread bytes resets it, and a reset can overtake what was sent before.

@@ -18,6 +18,9 @@ func (w *world) fsyncsTake(ms ...int) (restore func()) {
 	return func() {
 		w.fsyncsTake(make([]int, len(ms))...)
 		time.Sleep(5 * time.Duration(slices.Max(ms)) * time.Millisecond) // for the writes that are under way
+		for _, p := range w.nodes {                                      // a leader that still measures slow disks may take longer to stop
+			w.within(time.Minute, "the disks are known to be fast", func() bool { return !p.IsLeader() || p.CommitTime() == 0 })
+		}
 	}
 }
 
@@ -157,5 +160,22 @@ func TestANodeWithASlowDiskIsAlive(t *testing.T) {
 		w.propose(leader, "set x")
 		time.Sleep(time.Millisecond)
 		must(t, alive(t, w.nodes["n3"]))
+	})
+}
+
+func TestALeaderWithSlowFollowersStopsBeforeSystemdKillsIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	inWorld(t, func(t *testing.T, w *world) {
+		leader := w.form(3)
+		defer w.fsyncsTake(0, 4000, 4000)()
+		time.Sleep(20 * time.Second) // of the bubble's clock
+		leader.cancel()
+		select {
+		case <-leader.ended:
+		case <-time.After(10 * time.Second): // calls get the other 5 s of the unit's TimeoutStopSec
+			t.Error("the leader is still handing over")
+		}
 	})
 }

@@ -34,13 +34,13 @@ func (f facts) looserThan(other facts) (all []fact) {
 
 func (f facts) permits(is bool, key fsm.KeyName, words ...any) { // any: as fmt takes them
 	if is {
-		f[fact{false, key, fmt.Sprint(words)}] = true
+		f[fact{false, key, fmt.Sprintln(words...)}] = true
 	}
 }
 
 func (f facts) guards(is bool, key fsm.KeyName, words ...any) {
 	if is {
-		f[fact{true, key, fmt.Sprint(words)}] = true
+		f[fact{true, key, fmt.Sprintln(words...)}] = true
 	}
 }
 

@@ -256,6 +256,6 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 func givenByReplay(backup *fsm.State, restored facts, done fsm.Replay) []fact {
 	return slices.DeleteFunc(restored.looserThan(factsOf(backup)), func(f fact) bool {
 		// A replay fills groups for the sake of their denies. What a member may do is a fact of its own.
-		return strings.HasPrefix(f.text, "[member ") || strings.HasPrefix(f.text, "[second factor ") && len(done.Added) > 0
+		return strings.HasPrefix(f.text, "member ") || strings.HasPrefix(f.text, "second factor ") && len(done.Added) > 0
 	})
 }

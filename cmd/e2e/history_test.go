@@ -30,7 +30,7 @@ func patched(t *testing.T, original, function string, code []byte) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	lines, err := f.Section(".gopclntab").Data()
 	if err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ func systemd() supervisor {
 		if err != nil {
 			return false
 		}
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 		_ = conn.SetDeadline(time.Now().Add(time.Second)) // a full queue must not keep the node from stopping
 		_, err = conn.Write([]byte(message))
 		return err == nil

@@ -149,7 +149,8 @@ func (s Source) manifest(signer note.Signer) (Manifest, error) {
 	return Manifest{
 		Level:   s.State.FeatureLevel(),
 		Cluster: s.State.ClusterID(), Epoch: s.State.Cluster().Epoch, Index: s.State.Applied(), Time: s.State.Time().Time(), Written: s.Now.UTC(), Node: s.Node, Alone: s.Alone, Identity: public, Software: s.Software,
-		Digest: s.State.Digest(), Log: tree, First: s.State.Cluster().Floor.Leaf, Checkpoint: checkpoint, Algorithms: s.State.Algorithms(), Master: master, Rosters: s.State.Rosters(),
+		Digest: s.State.Digest(), Log: tree, First: s.State.Cluster().Floor.Leaf, Checkpoint: checkpoint,
+		Algorithms: s.State.Algorithms(), Master: master, Rosters: s.State.Rosters(),
 	}, nil
 }
 
