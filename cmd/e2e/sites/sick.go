@@ -29,12 +29,12 @@ func sickness() table {
 		return []string{"Fault", "Measured until", "Time", "Longest gap in signing", "Alert"}
 	}
 	return table{sickTable, columns, []row{
-		{"slow-follower", "200 ms fsyncs on a follower, and the leader stops", anew(equipment{}, (*cluster).slowFollower)},
-		{"slow-all", "500 ms fsyncs on all nodes, and the leader is killed", anew(equipment{}, (*cluster).slowAll)},
-		{"slow-leader", "3 s fsyncs on the leader", anew(equipment{}, (*cluster).slowLeader)},
-		{"hsm-lost", "The leader's HSM is lost", anew(equipment{device: true}, (*cluster).hsmLost)},
-		{"mtu", "The link between the leader and site 3 drops packets over 1400 bytes", anew(equipment{}, (*cluster).mtuHole)},
-		{"dns", "A follower restarts while DNS does not answer", anew(equipment{names: true}, (*cluster).withoutDNS)},
+		{"slow-follower", "200 ms fsyncs on a follower, and the leader stops", sickRow(equipment{}, (*cluster).slowFollower)},
+		{"slow-all", "500 ms fsyncs on all nodes, and the leader is killed", sickRow(equipment{}, (*cluster).slowAll)},
+		{"slow-leader", "3 s fsyncs on the leader", sickRow(equipment{}, (*cluster).slowLeader)},
+		{"hsm-lost", "The leader's HSM is lost", sickRow(equipment{device: true}, (*cluster).hsmLost)},
+		{"mtu", "The link between the leader and site 3 drops packets over 1400 bytes", sickRow(equipment{}, (*cluster).mtuHole)},
+		{"dns", "A follower restarts while DNS does not answer", sickRow(equipment{names: true}, (*cluster).withoutDNS)},
 	}}
 }
 
@@ -46,8 +46,8 @@ type outcome struct {
 	alert   string
 }
 
-// anew forms a cluster, injects a fault, and measures from the moment at which inject returns.
-func anew(e equipment, inject func(*cluster, context.Context) (outcome, error)) func(*cluster, context.Context) ([]string, error) {
+// sickRow forms a cluster, injects a fault, and measures from the moment at which inject returns.
+func sickRow(e equipment, inject func(*cluster, context.Context) (outcome, error)) func(*cluster, context.Context) ([]string, error) {
 	return func(c *cluster, ctx context.Context) ([]string, error) {
 		defer c.kill()
 		if err := c.form(ctx, e); err != nil {
