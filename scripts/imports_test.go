@@ -51,15 +51,16 @@ var layers = map[string][]string{
 	"hsm":       nil,
 	"cluster":   nil,
 	"docs":      nil,
+	"internal":  nil,
 	"scripts":   {"hsm"}, // the OpenAPI document lists its algorithms
 }
 
 // leaves may be imported from any layer, and import only each other.
 var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
-	"fsm/release", "fsm/warrant", "vault/files/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
+	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
 	"vault/spelling", "cluster/descriptors",
-	"vault/files/wholefile", "vault/system",
+	"vault/files/wholefile", "internal/system",
 }
 
 // within reports whether pkg is one of the folders, or below one.
@@ -82,6 +83,8 @@ var formats = []string{
 func brokenRule(pkg, to string) string {
 	layer, _, _ := strings.Cut(pkg, "/")
 	switch {
+	case within(pkg, "fsm", "hsm", "cluster", "internal") && within(to, "vault"):
+		return "nothing at the bottom imports from vault, not even a leaf"
 	case slices.Contains(leaves, to):
 		return ""
 	case slices.Contains(leaves, pkg):
@@ -120,6 +123,7 @@ func TestEachImportRuleRefusesSomething(t *testing.T) {
 		{"vault/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
 		{"transport/pipeline", "transport/api"}, {"transport/pipeline", "transport/kmip"}, {"transport/kmip", "vault/guard"},
 		{"transport/client", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
+		{"cluster/store", "vault/quote"}, {"internal/system", "vault/files/wholefile"},
 	} {
 		if brokenRule(edge[0], edge[1]) == "" {
 			t.Errorf("%s may import %s", edge[0], edge[1])

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // aheadPart of the reserve's size is allocated for each file beyond its end: 8 MiB. On a disk of 64 MiB, where it is a tenth of that, it was enough for 670 orders.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 )
 
 // CheckBolt reads the structure of a bbolt file that raft's log lies in, before bbolt does: that maps the file, follows whatever it finds there, and a page that is not what

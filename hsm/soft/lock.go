@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/conclave-vault/conclave/hsm/softfile"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 )
 
 // acquireLock locks the file beside the keystore. Not the keystore itself: that is replaced by rename, and a lock would stay on

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/internal/drain"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 )
 
 var (

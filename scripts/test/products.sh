@@ -48,7 +48,7 @@ part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to li
 part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and approves, and a Windows client uses keys" \
   package=cmd/e2e tests="TestAWindowsUser" pages="install" \
   install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
-  covers="vault/system/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
+  covers="internal/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
 part certbot "certbot gets certificates from conclave-acme" \
   package=interop/acme tests="TestCertbot" pages="ca" install="certbot" covers="cmd/conclave-acme/ $issuer"
 part acme-clients "dehydrated, lego and Caddy renew by every challenge, although an ACME server restarts or is lost" \

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (

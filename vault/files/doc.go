@@ -1,6 +1,5 @@
-// Package files is the folder of the packages that read, write and lock small files. Any layer may import them. It has no code.
+// Package files is the folder of the packages that read and write small files. Any layer may import them. It has no code.
 //
 //	textfile   reads text, keys and certificates as other programs save them
 //	wholefile  writes a file durably, either completely or not at all
-//	filelock   takes exclusive locks
 package files

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 )
 
 // ProgramVariable names the environment variable that holds the absolute path of a program that is already built. The file must be

@@ -17,7 +17,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 )
 
 // ErrNoHistory means that the checkout does not hold the released commit.

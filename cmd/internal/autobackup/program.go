@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // command is a program that takes each file on its standard input, as "restic backup --stdin" does. It keeps and removes them as it was told.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // paged has a pager show what run writes, so that its beginning does not leave the screen. Like git it takes $PAGER, or less, which ends at once if

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // lockPlace locks the directory of the lifecycle log until the process ends, and names that lock. So a later process with the same name knows that this one has ended.

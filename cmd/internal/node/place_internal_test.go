@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // TestAnImageOfTheDiskIsAnotherPlace: it has the directory's inode and birth time, and its original may be running.

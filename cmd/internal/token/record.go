@@ -15,8 +15,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // recordSize is one disk sector. A record is overwritten in place, so that a node on a full disk can still count an attempt.

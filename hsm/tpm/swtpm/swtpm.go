@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/hsm/tpm"
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Store is where an archive is. Names are paths with slashes. Calls end when their context does.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // FloorSuffix ends the name of the file that says where a journal begins. The name begins with the leaf, as a segment's does. The content is the frontier, sealed.

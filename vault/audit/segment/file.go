@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than 64 KiB. The rest is room for a seal.

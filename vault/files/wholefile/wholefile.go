@@ -19,8 +19,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/vault/files/filelock"
-	"github.com/conclave-vault/conclave/vault/system"
+	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // privateMode is what a draft has while it is written, and a replaced file.

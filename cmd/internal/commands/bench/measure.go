@@ -11,8 +11,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Row is one algorithm. Rates are operations per second of processor time, which a busy machine changes less than wall time.

@@ -24,9 +24,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/filelock"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/console"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
 )
 
 // Command is `conclave dev`.

@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
-	"github.com/conclave-vault/conclave/vault/files/filelock"
+	"github.com/conclave-vault/conclave/internal/filelock"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 

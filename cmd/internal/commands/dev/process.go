@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 const (

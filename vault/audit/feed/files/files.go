@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
-	"github.com/conclave-vault/conclave/vault/system"
 )
 
 // Sink writes to Path. Older files are Path.1, which is the newest of them, Path.2, and so on.
