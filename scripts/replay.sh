@@ -37,6 +37,7 @@ build() {
   rm -rf "${work:?}/$1"
   mkdir -p "$work/$1"
   cp -R "$2"/{fsm,cluster,go.mod,go.sum} "$work/$1"
+  [ ! -d "$2/internal" ] || cp -R "$2/internal" "$work/$1" # releases before 0.5 have none
   cp fsm/transcript_test.go fsm/testdata/replay/*.go "$work/$1/fsm"
   rm -f "$work/$1/fsm/released_test.go" # it would only record the corpora again
   rm -f "$work/$1"/fsm/{replay,replay_changes,replay_facts,replay_property,urgency}_test.go # they need packages that the copy lacks

@@ -1,0 +1,82 @@
+package suggest
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Shell is a set of quoting rules.
+type Shell bool
+
+const (
+	// POSIX is the syntax of sh, bash and zsh.
+	POSIX Shell = false
+	// PowerShell is the syntax of the shell of Windows.
+	PowerShell Shell = true
+	// Local is the shell of this system. No node runs on Windows, so all nodes print the same text.
+	Local Shell = runtime.GOOS == "windows"
+)
+
+// PowerShell ends a string at typographic quotes too.
+var powerShellQuotes = strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛")
+
+// Quote returns the text in single quotes, as a script needs it.
+func (s Shell) Quote(text string) string {
+	if s == PowerShell {
+		return "'" + powerShellQuotes.Replace(text) + "'"
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// Word returns the text as one word of a command that a person copies. It adds quotes only where they are needed.
+func (s Shell) Word(text string) string {
+	switch {
+	case s.isPlain(text):
+		return text
+	case s == POSIX && (strings.ContainsFunc(text, isInvisible) || strings.Contains(text, "  ")):
+		return escaped(text)
+	}
+	return s.Quote(text)
+}
+
+// isPlain reports whether the shell gives no character of the text a meaning.
+func (s Shell) isPlain(text string) bool {
+	anywhere, inside := "_./:-+@,%", "=~" // zsh expands =NAME, and bash expands ~ also after = and :
+	if s == PowerShell {
+		anywhere, inside = `_./:-\`, "=~+@"
+	}
+	for i, c := range []byte(text) {
+		isInside := i > 0 && isAlphanumeric(text[i-1]) && strings.IndexByte(inside, c) >= 0
+		if !isAlphanumeric(c) && strings.IndexByte(anywhere, c) < 0 && !isInside {
+			return false
+		}
+	}
+	return text != ""
+}
+
+func isAlphanumeric(c byte) bool {
+	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+}
+
+func isInvisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+
+// escaped uses the dollar-single-quotes of POSIX.1-2024 for what does not survive being copied from a terminal or a web page:
+// control characters, invisible characters, malformed UTF-8 and repeated spaces.
+func escaped(text string) string {
+	line := []byte("$'")
+	for len(text) > 0 {
+		r, size := utf8.DecodeRuneInString(text)
+		if isInvisible(r) || strings.ContainsRune(`'\!`, r) || strings.HasPrefix(text, "  ") {
+			for _, c := range []byte(text[:size]) {
+				line = fmt.Appendf(line, `\%03o`, c)
+			}
+		} else {
+			line = append(line, text[:size]...)
+		}
+		text = text[size:]
+	}
+	return string(line) + "'"
+}
