@@ -254,7 +254,7 @@ func TestAListRefusesWhatIsMissingStaleOrUnexplained(t *testing.T) {
 
 var (
 	codeSpan = regexp.MustCompile("`([^`]+)`")
-	rootPath = regexp.MustCompile(`^(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)(/[\w./-]+)?$`)
+	rootPath = regexp.MustCompile(`^(cluster|cmd|docs|fsm|hsm|internal|scripts|transport|vault)(/[\w./-]+)?$`)
 	testName = regexp.MustCompile(`^(Test|Fuzz)[A-Z]\w*$`)
 )
 

@@ -3,15 +3,11 @@ package main
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/manual"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/fsm"
@@ -100,22 +96,6 @@ func contents(p *page) {
 			p.text += fmt.Sprintf("  * [%s](%s#%s)\n", part.Title, part.Path, manual.Anchor(part.Title))
 		}
 	}
-}
-
-func commandPage(p *page) {
-	const columns = 76 // conclave help indents a block by 4
-	repeated := regexp.MustCompile(`(?m)^ +-h, --help .*\n|^Flags of every command.*\n`)
-	var add func(c *cobra.Command)
-	add = func(c *cobra.Command) {
-		p.heading(c.CommandPath())
-		p.text += "\n```text\n" + strings.TrimSpace(repeated.ReplaceAllString(cli.Help(c, columns), "")) + "\n```\n"
-		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() {
-				add(sub)
-			}
-		}
-	}
-	add(cli.Root(deps()))
 }
 
 func actionPage(p *page) {

@@ -23,7 +23,7 @@ packages() {
   { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
 }
 
-any_go='(cluster|cmd|docs|fsm|hsm|scripts|transport|vault)/.*\.go$'
+any_go='(cluster|cmd|docs|fsm|hsm|internal|scripts|transport|vault)/.*\.go$'
 
 # The quick run.
 

@@ -89,7 +89,7 @@ func howTo(c *cobra.Command, wide int) string {
 	}
 	listCommands(&b, c, wide)
 	if flags := c.LocalFlags(); flags.HasAvailableFlags() {
-		fmt.Fprintf(&b, "\nFlags:\n%s", flagUsages(flags, wide))
+		fmt.Fprintf(&b, "\nFlags:\n%s", FlagUsages(flags, wide))
 	}
 	if !c.HasParent() {
 		return b.String()
@@ -102,9 +102,9 @@ func howTo(c *cobra.Command, wide int) string {
 	return b.String()
 }
 
-// flagUsages lists flags without "(default 0s)". A zero duration means that the flag is not set, and the flag's text says what applies
+// FlagUsages lists flags without "(default 0s)". A zero duration means that the flag is not set, and the flag's text says what applies
 // then. It changes copies of the flags, because the interface lists record DefValue.
-func flagUsages(flags *pflag.FlagSet, wide int) string {
+func FlagUsages(flags *pflag.FlagSet, wide int) string {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	shown.SortFlags = flags.SortFlags
 	flags.VisitAll(func(f *pflag.Flag) {

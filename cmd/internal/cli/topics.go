@@ -90,7 +90,7 @@ func topics(root *cobra.Command, wide int) []topic {
 		{[]string{"commands"}, "All commands", func() string { return commandList(root, wide) }},
 		{[]string{"topics"}, "The pages of the manual", func() string { return topicList(wide) }},
 		{[]string{"options"}, "Global flags, environment variables and completion", func() string {
-			return wrapped(options, wide) + "\nFlags of every command:\n" + flagUsages(root.PersistentFlags(), wide)
+			return wrapped(options, wide) + "\nFlags of every command:\n" + FlagUsages(root.PersistentFlags(), wide)
 		}},
 	}
 	for _, page := range manual.Topics() {
