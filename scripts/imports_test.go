@@ -60,7 +60,7 @@ var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
 	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
 	"vault/spelling", "cluster/descriptors",
-	"vault/files/wholefile", "internal/system", "internal/suggest",
+	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits",
 }
 
 // within reports whether pkg is one of the folders, or below one.

@@ -83,6 +83,8 @@ type Ciphertext struct {
 	// Version that made it, where no header says so. 0: for a bare one the primary; of a decryption key the newest maxPrivateTries whose state allows it.
 	Version fsm.Version
 	Reason  string // where a class asks for one
+
+	text bool // it came in Vault's text form; see recognise
 }
 
 func (c Ciphertext) validate() error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -151,15 +152,17 @@ func (cr *Crypto) encrypt(ctx context.Context, req guard.Request, in Plaintext) 
 
 // Decrypt opens a ciphertext of this key with the version that it names; of a decryption key see decryptPrivate.
 func (cr *Crypto) Decrypt(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext) (Output, error) {
-	if err := in.validate(); err != nil {
+	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name}
+	in, record, err := cr.recognise(ctx, req, in)
+	if err != nil {
 		return Output{}, err
 	}
-	if private, err := cr.decrypts(ctx, guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Reason: in.Reason, Input: in.input()}); err != nil {
-		return Output{}, err
-	} else if private {
+	if hsm.Algorithm(record.Algorithm).Family() == hsm.FamilyDecrypt {
 		return cr.decryptPrivate(ctx, c, name, in)
 	}
-	return cr.decrypt(ctx, guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Input: in.input()}, in)
+	req.Input = in.input()
+	out, err := cr.decrypt(ctx, req, in)
+	return out, in.explain(err, record)
 }
 
 // decrypt opens for an operation: fsm.OpDecrypt, or fsm.OpRewrap, whose plaintext stays in the node.
@@ -198,7 +201,7 @@ func (cr *Crypto) decrypt(ctx context.Context, req guard.Request, in Ciphertext)
 			return fmt.Errorf("%w: the ciphertext belongs to another key", control.ErrNotVerified)
 		}
 		if in.Version != 0 && in.Version != head.version {
-			return fmt.Errorf("%w: the request names version %d, but the ciphertext was made with version %d", control.ErrInvalid, in.Version, head.version)
+			return errOtherVersion(in.Version, head.version)
 		}
 		out.Bytes, err = head.decrypt(ctx, k, body, in.Context)
 		return err
@@ -218,16 +221,17 @@ func (cr *Crypto) orLost(err error) error {
 }
 
 // Rewrap moves a ciphertext from the version that it names to another, or with 0 to the primary one: both are used in this node, and the plaintext does not leave it. From is the
-// version that it was under. The context stays, and must be given.
+// version that it was under. The format stays. So does the context, which must be given.
 func (cr *Crypto) Rewrap(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext, to fsm.Version) (out Output, from fsm.Version, err error) {
-	if err := in.validate(); err != nil {
+	in, record, err := cr.recognise(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name}, in)
+	if err != nil {
 		return Output{}, 0, err
 	}
 	given := in.input()
 	given.To = to
 	opened, err := cr.decrypt(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name, Input: given}, in)
 	if err != nil {
-		return Output{}, 0, err
+		return Output{}, 0, in.explain(err, record)
 	}
 	defer clear(opened.Bytes)
 	out, err = cr.encrypt(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, PartOf: fsm.OpRewrap, Name: name, Input: given}, Plaintext{opened.Bytes, in.Context, in.Bare, to})
@@ -236,6 +240,9 @@ func (cr *Crypto) Rewrap(ctx context.Context, c policy.Principal, name fsm.KeyNa
 	}
 	if err != nil {
 		return Output{}, 0, err
+	}
+	if in.text {
+		out.Bytes = vaulttext.Format(uint32(out.Version), out.Bytes)
 	}
 	return out, opened.Version, nil
 }

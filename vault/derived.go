@@ -61,7 +61,8 @@ func (cr *Crypto) decryptDerived(ctx context.Context, k guard.Key, s guard.Selec
 		return nil, err
 	}
 	if in.Version == 0 && len(s.Key.Versions) > 1 {
-		return nil, fmt.Errorf("%w: key %s is derived, and its ciphertexts do not name their version: give it with the request",
+		return nil, fmt.Errorf("%w: key %s is derived, and a ciphertext that Conclave's API made with it does not name its version: "+
+			"give the version with the request, or as vault:vVERSION:BASE64",
 			control.ErrInvalid, s.Key.Name)
 	}
 	return use.key.DecryptDerived(ctx, use.info, in.Bytes, use.aad)

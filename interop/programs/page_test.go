@@ -31,12 +31,14 @@ func TestThePageOnPrograms(t *testing.T) {
 	}
 	save("python", "with_hvac.py")
 	save("python", "with_boto3.py")
+	save("python", "with_both.py")
 	save("java", "Encrypt.java")
 	page.Next("key create")
 	page.Next("VAULT_ADDR")
 	page.Next("aws credential create")
 	says(c.Run(t, "/usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Run(t, "/usr/bin/python3 with_boto3.py"), "hello")
+	says(c.Run(t, "cat with_hvac.py with_boto3.py with_both.py | /usr/bin/python3"), "'plaintext': 'aGVsbG8='")
 
 	page.Next("conclave agent")
 	rig.Eventually(t, "the agent", func() error { _, err := c.Try(`grep -q "ready at" agent.log`); return err })

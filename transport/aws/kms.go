@@ -3,8 +3,10 @@ package aws
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/base64bits"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -108,6 +111,20 @@ func typed[Request kmsRequest, Reply any](method func(*kms, context.Context, *Re
 		}
 		return json.Marshal(reply)
 	}
+}
+
+// message is a plaintext, or what is signed or MACed.
+type message []byte
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (m *message) UnmarshalText(text []byte) (err error) {
+	if *m, err = base64.StdEncoding.AppendDecode([]byte{}, text); err != nil {
+		return err
+	}
+	if err := base64bits.Check(string(text)); err != nil {
+		return fmt.Errorf("the plaintext or message %w", err)
+	}
+	return nil
 }
 
 // decodeKMS refuses a parameter that the request's type lacks, and names it.

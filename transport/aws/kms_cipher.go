@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -23,7 +24,7 @@ const (
 type encryptRequest struct {
 	unhonoured
 	KeyID               string `json:"KeyId"`
-	Plaintext           []byte
+	Plaintext           message
 	EncryptionContext   map[string]string
 	EncryptionAlgorithm string
 }
@@ -77,12 +78,18 @@ var errForeignCiphertext = raise(invalidCiphertext, "the input is not a cipherte
 
 // withSource calls do with the key that made a ciphertext. A symmetric one names its key, so KeyId is optional then.
 func (s *kms) withSource(ctx context.Context, q *decryptRequest, action fsm.Action, do func(*key) error) error {
-	if err := sized("CiphertextBlob", q.CiphertextBlob, maxCiphertext); err != nil {
+	fromVault := vaulttext.HasPrefix(q.CiphertextBlob)
+	switch err := sized("CiphertextBlob", q.CiphertextBlob, maxCiphertext); {
+	case err != nil && fromVault:
+		return raise(validationError, "Vault's API made this ciphertext, and it is longer than the %d bytes that AWS KMS's takes", maxCiphertext)
+	case err != nil:
 		return err
+	case fromVault && q.KeyID == "":
+		return raise(invalidCiphertext, "Vault's API made this ciphertext, so you must name its key: pass KeyId, or SourceKeyId to ReEncrypt")
 	}
 	q.EncryptionAlgorithm = cmp.Or(q.EncryptionAlgorithm, symmetricDefault)
-	symmetric, maker := q.EncryptionAlgorithm == symmetricDefault, ""
-	if symmetric {
+	namesKey, maker := q.EncryptionAlgorithm == symmetricDefault && !fromVault, ""
+	if namesKey {
 		if maker = keyOf(q.CiphertextBlob); maker == "" && q.KeyID == "" {
 			return errForeignCiphertext
 		}
@@ -91,9 +98,9 @@ func (s *kms) withSource(ctx context.Context, q *decryptRequest, action fsm.Acti
 		switch err := k.offers("EncryptionAlgorithm", q.EncryptionAlgorithm, spec.encryption); {
 		case err != nil:
 			return err
-		case symmetric && maker == "":
+		case namesKey && maker == "":
 			return errForeignCiphertext
-		case symmetric && maker != k.id:
+		case namesKey && maker != k.id:
 			return raise(incorrectKey, "the ciphertext was not made with key %s", k.name)
 		}
 		return do(k)
@@ -148,7 +155,12 @@ func (s *kms) reEncrypt(ctx context.Context, q *reEncryptRequest) (reEncryptRepl
 		DestinationEncryptionAlgorithm: cmp.Or(q.DestinationEncryptionAlgorithm, symmetricDefault),
 	}
 	symmetric := reply.SourceEncryptionAlgorithm == symmetricDefault && reply.DestinationEncryptionAlgorithm == symmetricDefault
-	if symmetric && keyOf(q.CiphertextBlob) == to.GetId() && maps.Equal(q.SourceEncryptionContext, q.DestinationEncryptionContext) {
+	sameKey := keyOf(q.CiphertextBlob) == to.GetId()
+	if vaulttext.HasPrefix(q.CiphertextBlob) {
+		from := parseKeyID(q.SourceKeyID)
+		sameKey = from.id == to.GetId() || from.name == to.GetName()
+	}
+	if symmetric && sameKey && maps.Equal(q.SourceEncryptionContext, q.DestinationEncryptionContext) {
 		err := s.withSource(ctx, source, fsm.OpRewrap, func(k *key) error {
 			done, err := s.crypto.Rewrap(ctx, &vaultpb.RewrapRequest{Name: k.name, Ciphertext: q.CiphertextBlob, Context: source.EncryptionContext})
 			reply.SourceKeyID, reply.CiphertextBlob = reply.KeyID, done.GetCiphertext()

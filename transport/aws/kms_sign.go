@@ -12,7 +12,7 @@ import (
 type signRequest struct {
 	unhonoured
 	KeyID            string `json:"KeyId"`
-	Message          []byte
+	Message          message
 	MessageType      string
 	SigningAlgorithm string
 }
@@ -87,7 +87,7 @@ func verdict(done *vaultpb.VerifyReply, invalid string) error {
 type macRequest struct {
 	unhonoured
 	KeyID        string `json:"KeyId"`
-	Message      []byte
+	Message      message
 	MacAlgorithm string
 }
 

@@ -53,12 +53,13 @@ func (c Crypto) Encrypt(ctx context.Context, key string, plaintext []byte, encry
 }
 
 // Decrypt opens a ciphertext or a wrapped data key. A changed ciphertext or another encryption context gives kind.NotVerified.
+// It also takes the text vault:vN:… from Vault's API, whose context is the pair "context" with the value in base64.
 func (c Crypto) Decrypt(ctx context.Context, key string, ciphertext []byte, encryptionContext map[string]string) ([]byte, error) {
 	reply, err := c.client.Decrypt(ctx, &vaultpb.DecryptRequest{Name: key, Ciphertext: ciphertext, Context: encryptionContext})
 	return reply.GetPlaintext(), err
 }
 
-// Rewrap moves a ciphertext to the key's primary version, without revealing the plaintext to the caller.
+// Rewrap moves a ciphertext to the key's primary version, without revealing the plaintext to the caller. It keeps the format.
 func (c Crypto) Rewrap(ctx context.Context, key string, ciphertext []byte, encryptionContext map[string]string) ([]byte, error) {
 	reply, err := c.client.Rewrap(ctx, &vaultpb.RewrapRequest{Name: key, Ciphertext: ciphertext, Context: encryptionContext})
 	return reply.GetCiphertext(), err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
+	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -143,7 +145,11 @@ func readEnvelope(src io.Reader, key FileKey) (f envelope, err error) {
 		return f, err
 	case !strings.HasPrefix(string(head), fileFamily):
 		f.context = key.Context
-		if f.ciphertext, err = io.ReadAll(io.LimitReader(in, maxCiphertext+1)); len(f.ciphertext) > maxCiphertext {
+		limit := maxCiphertext
+		if vaulttext.HasPrefix(head) {
+			limit = base64.StdEncoding.EncodedLen(limit)
+		}
+		if f.ciphertext, err = io.ReadAll(io.LimitReader(in, int64(limit)+1)); len(f.ciphertext) > limit {
 			err = fmt.Errorf("the input %w: Conclave did not encrypt it, or its beginning is damaged", ErrNotVerified)
 		}
 		return f, err

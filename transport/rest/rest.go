@@ -74,7 +74,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		runtime.WithRoutingErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, _ int) {
 			Refuse(w, status.Errorf(codes.NotFound, "there is no %s %s; GET /api/openapi.json lists all routes", r.Method, r.URL.EscapedPath()))
 		}),
-		runtime.WithMiddlewares(described()),
+		runtime.WithMiddlewares(described()), runtime.WithForwardResponseRewriter(markReply),
 		runtime.WithDisablePathLengthFallback(), runtime.WithDisableHTTPMethodOverride(), runtime.WithStrictDeepWildcardMatching(),
 	)
 	addRoutes(gateway, filling{conn})
@@ -92,6 +92,10 @@ type compact struct{ runtime.JSONPb }
 
 // Marshal implements runtime.Marshaler.
 func (m *compact) Marshal(v any) ([]byte, error) {
+	if reply, ok := v.(vaultTextReply); ok {
+		text, err := m.Marshal(reply.message)
+		return reply.restore(text), err
+	}
 	text, err := m.JSONPb.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -106,7 +110,31 @@ func (m *compact) NewDecoder(body io.Reader) runtime.Decoder {
 	const mark = "\xef\xbb\xbf"
 	start := make([]byte, len(mark))
 	n, _ := io.ReadFull(body, start) // the decoder meets the same error
-	return m.JSONPb.NewDecoder(io.MultiReader(bytes.NewReader(bytes.TrimPrefix(start[:n], []byte(mark))), body))
+	values := json.NewDecoder(io.MultiReader(bytes.NewReader(bytes.TrimPrefix(start[:n], []byte(mark))), body))
+	return decoder{values, body}
+}
+
+// decoder reads the messages of a request's body.
+type decoder struct {
+	*json.Decoder
+	body io.Reader
+}
+
+// Decode implements runtime.Decoder.
+func (d decoder) Decode(into any) error {
+	var text json.RawMessage
+	if err := d.Decoder.Decode(&text); err != nil {
+		return err
+	}
+	message := into.(proto.Message) // route.read passes nothing else
+	text, vaultText, err := checkBytes(text, message.ProtoReflect().Descriptor())
+	if err != nil {
+		return err
+	}
+	if body, ok := d.body.(*requestBody); ok {
+		body.vaultText = vaultText
+	}
+	return protojson.Unmarshal(text, message)
 }
 
 // named gives each request that may change or use something an id, unless it has one, and tells the client.
@@ -118,6 +146,7 @@ func named(next http.Handler) http.Handler {
 				r.Header.Set(RequestID, warrant.NewRequestID(time.Now()))
 			}
 			w.Header().Set(RequestID, r.Header.Get(RequestID))
+			r = withRequestBody(r)
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	vector "github.com/segmentio/asm/base64"
+
+	"github.com/conclave-vault/conclave/internal/base64bits"
 )
 
 // leastBulk is the size in bytes from which base64 uses the processor's vector instructions. On a large message, encoding/base64 takes
@@ -27,12 +29,12 @@ func (r *request) plaintextOf(p *params) []byte {
 		if text := p.text("plaintext"); len(text) >= leastBulk && len(text) <= maxPooledAnswer {
 			room := r.scratch.plaintext.take(std.DecodedLen(len(text)))
 			encoded := append(r.scratch.encoded.take(len(text)), text...) // the decoder reads bytes
-			if n, err := vector.StdEncoding.Decode(room[:cap(room)], encoded); err == nil {
+			if n, err := vector.StdEncoding.Decode(room[:cap(room)], encoded); err == nil && base64bits.Check(text) == nil {
 				return room[:n]
 			}
 		}
 	}
-	return p.needed("plaintext")
+	return p.message("plaintext")
 }
 
 func decodeBase64(encoding *base64.Encoding, text string) ([]byte, error) {

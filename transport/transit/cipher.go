@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -37,6 +40,34 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 		pairs["associated_data"] = std.EncodeToString(associated)
 	}
 	return pairs, nil
+}
+
+// ciphertext reads a ciphertext and what it is tied to. Without Vault's prefix, it is the base64 of what Conclave's own API or
+// AWS KMS's returned, and the version is 0.
+func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string, bare *vaultpb.Bare) {
+	bound, bare = p.binding()
+	text := p.text("ciphertext")
+	if strings.HasPrefix(text, versionPrefix) {
+		version, b = p.versioned("ciphertext", std)
+		return version, b, bound, bare
+	}
+	b, err := decodeBase64(std, text)
+	if err != nil || len(b) < hsm.NonceSize+hsm.TagSize {
+		p.refuse("invalid ciphertext: it must have the form vault:vVERSION:BASE64, or be the base64 of one from Conclave's or AWS KMS's API")
+	}
+	if associated := bare.GetAssociatedData(); len(associated) > 0 {
+		bound = map[string]string{"associated_data": std.EncodeToString(associated)}
+	}
+	return 0, b, bound, nil
+}
+
+// explainUnprefixed says why a ciphertext of another protocol, whose version is 0, may not open through this one.
+func explainUnprefixed(version uint32, err error) error {
+	if version != 0 || !is(err, kind.NotVerified) {
+		return err
+	}
+	return kind.New(kind.NotVerified, "invalid ciphertext: "+textOf(err)+". Without the prefix vault:v, it counts as made by Conclave's "+
+		"own API or AWS KMS's. If its context has pairs other than context=BASE64 and associated_data=BASE64, decrypt it there", nil)
 }
 
 // demandContext refuses a request without a context for a key that was made with derived=true.
@@ -117,16 +148,15 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 		failed: http.StatusBadRequest, call: r.crypto.Decrypt, decoded: true,
 		ask: func(p *params) *vaultpb.DecryptRequest {
 			req := &vaultpb.DecryptRequest{Name: key, Reason: reason}
-			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
-			req.Context, req.Bare = p.binding()
+			req.Version, req.Ciphertext, req.Context, req.Bare = p.ciphertext()
 			return req
 		},
 		answer: func(p *params, req *vaultpb.DecryptRequest, reply *vaultpb.DecryptReply, err error) (result, error) {
-			if is(err, kind.NotVerified) && req.Context != nil && r.cameOver(ctx, req.Version) { // grants are asked again, and see no context
+			if is(err, kind.NotVerified) && req.Context != nil && r.cameOver(ctx, req) { // grants are asked again, and see no context
 				req.Context, req.Bare = nil, &vaultpb.Bare{AssociatedData: p.bytes("associated_data")}
 				reply, err = r.crypto.Decrypt(ctx, req)
 			}
-			return result{member: plaintextMember, value: reply.GetPlaintext(), encoding: std}, err
+			return result{member: plaintextMember, value: reply.GetPlaintext(), encoding: std}, explainUnprefixed(req.Version, err)
 		},
 	}.each(ctx, r)
 }
@@ -134,11 +164,15 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 // reason is Conclave's own parameter, which a compromised version needs. The usage log keeps it longer than the request's body lives.
 func (r *request) reason() string { return strings.Clone(r.text("reason")) }
 
-// cameOver reports whether Vault may have encrypted with a version. It ignores the context of a key that is not derived.
-func (r *request) cameOver(ctx context.Context, version uint32) bool {
+// cameOver reports whether Vault itself may have made a ciphertext: its version is imported, and it lacks the key's header.
+// Vault ignores the context of a key that is not derived.
+func (r *request) cameOver(ctx context.Context, req *vaultpb.DecryptRequest) bool {
 	k, _ := r.getKey(ctx) // else the first answer stands
+	if b := req.GetCiphertext(); len(b) > 16 && uuid.UUID(b[1:17]).String() == k.GetId() {
+		return false
+	}
 	return !k.GetDerived() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
-		return v.GetVersion() == version && v.GetOrigin() == "imported"
+		return v.GetVersion() == req.GetVersion() && v.GetOrigin() == "imported"
 	})
 }
 
@@ -148,12 +182,13 @@ func (r *request) rewrap(ctx context.Context) (any, error) {
 		failed: http.StatusOK, call: r.crypto.Rewrap,
 		ask: func(p *params) *vaultpb.RewrapRequest {
 			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version), Reason: reason}
-			req.Version, req.Ciphertext = p.versioned("ciphertext", std)
-			req.Context, req.Bare = p.binding()
+			req.Version, req.Ciphertext, req.Context, req.Bare = p.ciphertext()
 			return req
 		},
-		answer: func(_ *params, _ *vaultpb.RewrapRequest, reply *vaultpb.RewrapReply, err error) (result, error) {
-			return sealed(reply.GetVersion(), reply.GetCiphertext()), err
+		answer: func(_ *params, req *vaultpb.RewrapRequest, reply *vaultpb.RewrapReply, err error) (result, error) {
+			moved := sealed(reply.GetVersion(), reply.GetCiphertext())
+			moved.unprefixed = req.Version == 0
+			return moved, explainUnprefixed(req.Version, err)
 		},
 	}.each(ctx, r)
 }

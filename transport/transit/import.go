@@ -67,8 +67,18 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 	}
 	reply, err := r.keys.ImportKey(ctx, req)
 	r.notices = reply.GetWarnings()
+	r.noteMACHash(reply.GetKey())
 	r.warnOfRotation(reply.GetKey())
 	return nil, err
+}
+
+// noteMACHash says which of an HMAC key's old MACs verify. Vault lets each request choose the hash, whatever the key's size, and an
+// import does not say which hashes were used.
+func (r catalog) noteMACHash(k *vaultpb.Key) {
+	if bits, isMAC := strings.CutPrefix(k.GetAlgorithm(), "hmac-sha"); isMAC {
+		r.notices = append(r.notices, "the size of this HMAC key fixes its hash as sha2-"+bits+", so MACs that Vault made with another "+
+			"algorithm will not verify (its default is sha2-256): see conclave help move-from-vault")
+	}
 }
 
 func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
@@ -87,6 +97,7 @@ func (r catalog) importVersion(ctx context.Context) (_ any, err error) {
 		var reply *vaultpb.KeyReply
 		reply, err = r.keys.ImportKey(ctx, next)
 		r.notices = reply.GetWarnings()
+		r.noteMACHash(reply.GetKey())
 	}
 	return nil, err
 }

@@ -18,6 +18,9 @@ import (
 	"time"
 	"unicode/utf8"
 	"unsafe"
+
+	"github.com/conclave-vault/conclave/internal/base64bits"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 )
 
 // errNotUTF8 refuses text that a protobuf message cannot carry. The JSON decoder replaces such bytes in a body.
@@ -284,7 +287,16 @@ func (p *params) needed(name string) []byte {
 	return p.bytes(name)
 }
 
-const versionPrefix = "vault:v"
+// message reads a plaintext, or what is signed, MACed or hashed.
+func (p *params) message(name string) []byte {
+	b := p.needed(name)
+	if err := base64bits.Check(p.text(name)); err != nil {
+		p.refuse("%s %v", name, err)
+	}
+	return b
+}
+
+const versionPrefix = vaulttext.Prefix
 
 // versioned reads vault:vN:BASE64.
 func (p *params) versioned(name string, encoding *base64.Encoding) (version uint32, b []byte) {

@@ -35,6 +35,7 @@ type result struct {
 	encoding   *base64.Encoding
 	version    uint32 // for the prefix vault:vN:; 0: there is none
 	keyVersion bool   // the member key_version repeats it
+	unprefixed bool   // the value is in the format of another protocol, and only key_version has the version
 	valid      bool   // without a value and a failure
 	failure    string
 	reference  string
@@ -74,7 +75,7 @@ func (r *result) appendValue(b []byte) []byte {
 		return strconv.AppendBool(validMember.begin(b), r.valid)
 	}
 	b = append(r.member.begin(b), '"')
-	if r.version != 0 {
+	if r.version != 0 && !r.unprefixed {
 		b = append(strconv.AppendUint(append(b, versionPrefix...), uint64(r.version), 10), ':')
 	}
 	return append(appendBase64(r.encoding, b, r.value), '"')

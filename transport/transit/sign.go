@@ -105,7 +105,7 @@ const maxSalt = 512
 // input is what the key signs. Vault takes SHA-256 on every curve. ECDSA reads a digest as a number, cut to the curve's size (FIPS 186-5 §6.4.1),
 // so that of another hash is the same number when it is padded or cut here.
 func (s signing) input(p *params) (data []byte, prehashed bool) {
-	data = p.needed("input")
+	data = p.message("input")
 	if len(p.bytes("context")) > 0 {
 		p.refuse("signing keys cannot be derived: leave context out")
 	}
@@ -190,7 +190,8 @@ func (r *request) checkMAC(k *vaultpb.Key) {
 	if name := r.hashName(); !macs {
 		r.refuse("key %s is for %s, and each key has only one use: create a key with type=hmac", k.GetName(), k.GetAlgorithm())
 	} else if strongHashes[name] != own {
-		r.refuse("key %s is for HMAC with sha2-%s only; key_size 32, 48 and 64 make keys for sha2-256, sha2-384 and sha2-512", k.GetName(), own[len("sha"):])
+		r.refuse("key %s is for HMAC with sha2-%s only; key_size 32, 48 and 64 make keys for sha2-256, sha2-384 and sha2-512. "+
+			"For an imported key, see conclave help move-from-vault", k.GetName(), own[len("sha"):])
 	}
 }
 
@@ -204,7 +205,7 @@ func (r *request) hmac(ctx context.Context) (any, error) {
 	return operation[*vaultpb.MacRequest, *vaultpb.MacReply]{
 		failed: http.StatusOK, call: r.crypto.Mac,
 		ask: func(p *params) *vaultpb.MacRequest {
-			return &vaultpb.MacRequest{Name: k.GetName(), Data: p.needed("input"), Version: version}
+			return &vaultpb.MacRequest{Name: k.GetName(), Data: p.message("input"), Version: version}
 		},
 		answer: func(_ *params, _ *vaultpb.MacRequest, reply *vaultpb.MacReply, err error) (result, error) {
 			return result{member: hmacMember, value: reply.GetMac(), encoding: std, version: reply.GetVersion()}, err
@@ -230,7 +231,7 @@ func (r *request) verify(ctx context.Context) (any, error) {
 		return operation[*vaultpb.VerifyMacRequest, *vaultpb.VerifyReply]{
 			failed: http.StatusOK, call: r.crypto.VerifyMac,
 			ask: func(p *params) *vaultpb.VerifyMacRequest {
-				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.needed("input")}
+				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.message("input")}
 				req.Version, req.Mac = p.versioned("hmac", std)
 				return req
 			},
@@ -303,7 +304,7 @@ func (r *request) random(ctx context.Context) (any, error) {
 }
 
 func (r *request) hash(ctx context.Context) (any, error) {
-	h, input := hashes[r.hashName()], r.needed("input")
+	h, input := hashes[r.hashName()], r.message("input")
 	if h == 0 {
 		r.refuse("unsupported algorithm: use sha2-N or sha3-N, with N of 224, 256, 384 or 512")
 	}

@@ -423,3 +423,16 @@ func TestNobodyRewrapsBackToAVersionThatMayHaveLeft(t *testing.T) {
 	newer := w.expect(200, "", "owner", "PUT", "transit/encrypt/k", `{"plaintext": ""}`)["ciphertext"]
 	w.expect(403, "elsewhere", "mover", "PUT", "transit/rewrap/k", fmt.Sprintf(`{"ciphertext": %q, "key_version": 1}`, newer))
 }
+
+func TestTheImportOfAnHMACKeyNamesItsOnlyHash(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	w := start(t)
+	w.imports(204, "owner", "keys/mac/import", []byte(rand.Text()+rand.Text()+"twelve bytes"), `, "type": "hmac"`)
+	if got := w.header.Get("Warning"); !strings.Contains(got, "fixes its hash as sha2-512") {
+		t.Errorf("the header is %q", got)
+	}
+	w.expect(400, "move-from-vault", "owner", "PUT", "transit/verify/mac", `{"input": "", "hmac": "vault:v1:AAAA"}`)
+}

@@ -14,8 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // fileArg lets a command of one key take its input as a second argument, in place of --in.
@@ -74,9 +76,11 @@ A key for rsa-2048-oaep, rsa-3072-oaep or rsa-4096-oaep encrypts only up to 190,
 
 func decryptCommand(e *cli.Env) *cobra.Command {
 	var key client.FileKey
-	c := cipherCommand(e, "decrypt", "Decrypt; exit code 9 if the ciphertext or the context was changed", "plaintext", &key, (*client.Client).DecryptFile)
+	c := cipherCommand(e, "decrypt", "Decrypt; exit code 9 if the ciphertext or the context was changed", "plaintext", &key,
+		inAnyEncoding((*client.Client).DecryptFile))
 	c.Long = "Decrypt the output of conclave encrypt or, with an RSA key, data that any program encrypted with the public key. Exit code " +
 		"9 means that the ciphertext was changed or the context does not match.\n\n" +
+		"It also reads vault:vN:… from Vault's API. Give that API's context as --context context=BASE64.\n\n" +
 		"The --out file is written only if the whole input verifies. A pipe receives each chunk as soon as that chunk verifies, so check " +
 		"the exit code."
 	reasonFlag(c, &key.Reason)
@@ -86,15 +90,41 @@ func decryptCommand(e *cli.Env) *cobra.Command {
 
 func rewrapCommand(e *cli.Env) *cobra.Command {
 	var key client.FileKey
-	c := cipherCommand(e, "rewrap", "Re-encrypt a ciphertext under the primary version of its key", "ciphertext", &key, (*client.Client).RewrapFile)
+	c := cipherCommand(e, "rewrap", "Re-encrypt a ciphertext under the primary version of its key", "ciphertext", &key,
+		inAnyEncoding((*client.Client).RewrapFile))
 	c.Long = "Re-encrypt a ciphertext of an AES-GCM key under the primary version. The plaintext does not leave the node.\n\n" +
 		"For a large file, only the data key is re-encrypted; the rest is copied without being checked. --out may be the input file."
 	reasonFlag(c, &key.Reason)
 	return c
 }
 
+type cipherFunc[R proto.Message] = func(*client.Client, context.Context, io.Writer, io.Reader, client.FileKey) (R, error)
+
+// inAnyEncoding converts a ciphertext of Vault's API to UTF-8 first. It is text, which PowerShell saves as UTF-16.
+func inAnyEncoding[R proto.Message](crypt cipherFunc[R]) cipherFunc[R] {
+	return func(c *client.Client, ctx context.Context, dst io.Writer, src io.Reader, key client.FileKey) (none R, _ error) {
+		const prefixRoom, textRoom = 64, 8 * cli.MaxCiphertext
+		head, err := io.ReadAll(io.LimitReader(src, prefixRoom))
+		if err != nil {
+			return none, err
+		}
+		whole := io.Reader(bytes.NewReader(head))
+		if len(head) == prefixRoom { // a terminal reports its end only once
+			whole = io.MultiReader(whole, src)
+		}
+		if vaulttext.HasPrefix(textfile.Unmarked(head)) {
+			text, err := io.ReadAll(io.LimitReader(whole, textRoom))
+			if err != nil {
+				return none, err
+			}
+			whole = bytes.NewReader(textfile.Unmarked(text))
+		}
+		return crypt(c, ctx, dst, whole, key)
+	}
+}
+
 // cipherCommand streams its input through crypt: to a file, to stdout, or into the named field of the printed object.
-func cipherCommand[R proto.Message](e *cli.Env, use, short, field string, key *client.FileKey, crypt func(*client.Client, context.Context, io.Writer, io.Reader, client.FileKey) (R, error)) *cobra.Command {
+func cipherCommand[R proto.Message](e *cli.Env, use, short, field string, key *client.FileKey, crypt cipherFunc[R]) *cobra.Command {
 	var in, out string
 	var pairs []string
 	c := keyArg(e, use, short, func(cmd *cobra.Command, c *client.Client, name string) (err error) {
