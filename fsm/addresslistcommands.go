@@ -49,23 +49,6 @@ func (c ChangeAddressList) Loosens() bool { return c.Remove == c.Kind.Deny }
 
 func (c ChangeAddressList) urgent() bool { return !c.Loosens() && !c.Delete }
 
-func (c ChangeAddressList) words() []string {
-	all, verb := []string{"list: " + c.Name + ", " + c.Kind.String()}, "adds: "
-	if c.Remove {
-		verb = "removes: "
-	}
-	for _, address := range c.Addresses {
-		all = append(all, verb+address)
-	}
-	if c.Count > 0 {
-		all = append(all, fmt.Sprintf("%s%d staged addresses with SHA-256 %x", verb, c.Count, c.Staged))
-	}
-	if c.Reason != "" {
-		all = append(all, "reason: "+c.Reason)
-	}
-	return all
-}
-
 // openList returns a copy of the list that a command is about, or a new one.
 func (x *execution) openList(name string, kind ListKind, addresses []string, most int) (AddressList, error) {
 	l := cmp.Or(x.state.AddressLists().Get(name), &AddressList{Name: name, Kind: kind, Created: x.index})

@@ -229,11 +229,11 @@ func (x *execution) why(first string) string {
 	const shown = 8
 	all, groups := []string{first}, x.named()
 	if c := x.state.CertificateRecord(x.requester().origin()); c != nil && c.By.Role() == RoleAdministrator && c.By != x.entry.Actor && x.state.now.Sub(c.NotBefore) < 7*day {
-		all = append(all, fmt.Sprintf("the requester's credential is new, and was issued by %s", WhoOf(c.By)))
+		all = append(all, fmt.Sprintf(noteNewCredential, WhoOf(c.By)))
 	}
 	switch c := x.entry.Command.(type) {
 	case UpdateClass:
-		all = append(all, fmt.Sprintf("the class has %d keys", x.state.Classes().Count(c.Class.Name)))
+		all = append(all, fmt.Sprintf(noteClassKeys, x.state.Classes().Count(c.Class.Name)))
 	case UseKey:
 		all = append(all, x.state.KeyRecord(c.Name).reveals(c.ToVersion)...)
 	case RecordException:
@@ -241,7 +241,8 @@ func (x *execution) why(first string) string {
 	case UpdateKey:
 		all = append(all, x.state.KeyRecord(c.Name).reveals(c.Primary)...)
 	case ChangeGroup:
-		all = append(all, fmt.Sprintf("%d grants name the group", len(x.state.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) }))))
+		grants := x.state.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) })
+		all = append(all, fmt.Sprintf(noteGroupGrants, len(grants)))
 	}
 	for _, g := range groups[:min(shown, len(groups))] {
 		var members []Who

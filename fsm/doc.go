@@ -32,7 +32,7 @@
 //	                       amount, addresslists, addresslistcommands
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
-//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, words
+//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, terms, walletterms, requestnotes
 //	passkeys               passkey, passkeyapproval
 //	nodes                  nodes, capability, serving, authority, restart, view
 //	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master

@@ -62,7 +62,7 @@ func (k *Key) reveals(n Version) []string {
 	if !k.knownElsewhere(n) {
 		return nil
 	}
-	return []string{fmt.Sprintf("version %d is known elsewhere: who has it can %s without the cluster", n, k.secretUse().Verb())}
+	return []string{fmt.Sprintf(noteKnownElsewhere, n, k.secretUse().Verb())}
 }
 
 // secretUse is what only the holder of a key's secret half can do.

@@ -115,13 +115,10 @@ type AddPasskey struct {
 	Passkey Passkey `cbor:"1,keyasint,omitzero"` // without At
 }
 
-func (c AddPasskey) words() []string {
+func (c AddPasskey) terms() []Term {
 	p := c.Passkey
-	all := []string{"holder: " + string(p.Holder.Who), "passkey: " + p.ID(), "name: " + p.Name, "groups: " + joined(p.Groups)}
-	if p.Holder.Origin != "" {
-		all = append(all, "certificate: "+p.Holder.Origin)
-	}
-	return append(all, "address: "+p.Address)
+	all := []Term{{"holder", p.Holder.Who}, {"passkey", p.ID()}, {"name", p.Name}, {"groups", joined(p.Groups)}}
+	return append(appendSet(all, "certificate", p.Holder.Origin), Term{"address", p.Address})
 }
 
 func (c AddPasskey) apply(x *execution) error {

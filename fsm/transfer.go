@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"crypto/sha256"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -160,75 +159,6 @@ func (t Terms) chain(id uint64) chainView {
 		c.family = &family{name: t.Family, coin: t.Assets[0]}
 	}
 	return c
-}
-
-// words says a transfer to its approvers, from the bytes that they sign.
-func (t *Transfer) words(wallet KeyName, terms Terms) []string {
-	chain := terms.chain(t.ChainID)
-	all := []string{"name: " + string(wallet), "kind: " + string(t.Kind)}
-	add := func(name, value string) {
-		if value != "" {
-			all = append(all, name+": "+value)
-		}
-	}
-	if t.ChainID != 0 {
-		add("chain", formatUint(t.ChainID))
-	} else if terms.Network != "" {
-		add("chain", string(chain.family.name)+" "+terms.Network)
-	} else {
-		add("chain", string(terms.Family))
-	}
-	if add("sender", t.From); t.BySafe {
-		add("signed as", "an owner of the sender, which is a Safe")
-	}
-	for _, p := range t.Payments {
-		add("pays", chain.describe(p))
-	}
-	if d := t.Delegation; d.To != "" {
-		add("energy of", chain.coin().format(d.Staked.Int())+" staked, for "+d.To+", an address of the wallet")
-	}
-	if t.Memo != "" {
-		add("memo", strconv.Quote(t.Memo))
-	}
-	add("contract", t.Contract)
-	add("method", t.Method)
-	for _, p := range t.Inner {
-		add("the Safe pays", chain.describe(p))
-	}
-	for _, d := range t.Details {
-		add("detail", d)
-	}
-	if t.Kind == KindMessage {
-		add("message", strconv.Quote(string(t.Data)))
-	} else if len(t.Data) > 0 {
-		add("data", fmt.Sprintf("0x%x", t.Data))
-	}
-	add("withdrawal id", t.Withdrawal)
-	if terms.FeeCeiling != "" {
-		add("fee at most", chain.coin().format(terms.FeeCeiling.Int()))
-	}
-	return all
-}
-
-func (c chainView) describe(p Payment) string {
-	a, listed := c.asset(p.Token)
-	text := a.format(p.Amount.Int())
-	switch {
-	case !listed:
-		text = fmt.Sprintf("%s of the smallest unit of the unlisted token %s", p.Amount.Int(), p.Token)
-	case p.Token != "":
-		text += " (token " + p.Token + ")"
-	}
-	if text += " to " + p.To; p.Own {
-		text += ", an address of the wallet"
-	}
-	if p.Allowance != NoAllowance {
-		text += ", as an allowance"
-	}
-	if p.Withdrawal != "" {
-		text += ", for withdrawal " + p.Withdrawal
-	}
-	return text
 }
 
 func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }

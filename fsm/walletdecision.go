@@ -291,7 +291,7 @@ func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 
 // Words is the transfer as its approvers would see it.
 func (a Assessment) Words() []string {
-	return a.decision.Transfer.words(a.decision.Name, a.decision.terms)
+	return Words(SignTransfer{Name: a.decision.Name, Transfer: a.decision.Transfer, Terms: a.decision.terms})
 }
 
 // Fee is the most that the transaction can pay, with its unit; empty for a message.

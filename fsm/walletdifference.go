@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -61,39 +60,70 @@ func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 	return ""
 }
 
-// Difference has a line for each value that differs from earlier rules, with both values. It reads the structs themselves, so no field
-// can be left out. The order of a list has no meaning, and is ignored.
-func (r *WalletRules) Difference(was *WalletRules, f Family) []string {
-	d := difference{family: f}
-	d.compare("", reflect.ValueOf(*was), reflect.ValueOf(*r))
+// RuleChange is one difference between two sets of a wallet's rules.
+type RuleChange struct {
+	Path     RulePath
+	Says     Phrase // what happens there
+	Was, Now Value  // only if one value replaces another
+}
+
+// RulePath leads to a field of the rules. A step into a list has the subject of the entry as its value.
+type RulePath []Term
+
+func (p RulePath) word() string {
+	steps := make([]string, len(p))
+	for i, step := range p {
+		steps[i] = step.Name + Word(optional(step.Value != nil, "[", step.Value, "]"))
+	}
+	return strings.Join(steps, ".")
+}
+
+// Difference prints each of Changes as a line.
+func (r *WalletRules) Difference(was *WalletRules, f Family) (lines []string) {
+	for _, c := range r.Changes(was, f.chainName) {
+		lines = append(lines, Word(Phrase{c.Path, c.Says}))
+	}
+	return lines
+}
+
+// Changes has each value that differs from earlier rules. It reads the structs themselves, so no field can be left out. The order of a
+// list has no meaning, and is ignored.
+func (r *WalletRules) Changes(was *WalletRules, chainName func(id uint64) string) []RuleChange {
+	d := difference{chainName: chainName}
+	d.compare(nil, reflect.ValueOf(*was), reflect.ValueOf(*r))
 	for i := range was.Chains {
 		if c := r.Chain(was.Chains[i].ChainID); c != nil {
 			d.fallbacks(&was.Chains[i], c)
 		}
 	}
-	return d.lines
+	return d.changes
 }
 
 type difference struct {
-	family Family
-	lines  []string
+	chainName func(id uint64) string
+	changes   []RuleChange
 }
 
-func (d *difference) compare(name string, was, now reflect.Value) {
+func (d *difference) add(path RulePath, says ...Value) {
+	d.changes = append(d.changes, RuleChange{Path: path, Says: says})
+}
+
+func (d *difference) compare(path RulePath, was, now reflect.Value) {
 	switch {
 	case now.Kind() == reflect.Struct:
 		for i := range now.NumField() {
-			d.compare(strings.TrimPrefix(name+"."+fieldWord(now.Type().Field(i)), "."), was.Field(i), now.Field(i))
+			d.compare(append(slices.Clip(path), Term{Name: fieldWord(now.Type().Field(i))}), typedField(was, i), typedField(now, i))
 		}
 	case isRuleList(now):
-		d.compareLists(name, was, now)
-	case ruleValue(was) != ruleValue(now):
-		d.lines = append(d.lines, fmt.Sprintf("%s changes from %s to %s", name, ruleValue(was), ruleValue(now)))
+		d.compareLists(path, was, now)
+	case Word(ruleValue(was)) != Word(ruleValue(now)):
+		says := Phrase{" changes from ", ruleValue(was), " to ", ruleValue(now)}
+		d.changes = append(d.changes, RuleChange{path, says, was.Interface(), now.Interface()})
 	}
 }
 
 // compareLists pairs each entry with at most one earlier entry. Those without a partner are added or removed as a whole.
-func (d *difference) compareLists(name string, was, now reflect.Value) {
+func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	var earlier []reflect.Value
 	for _, entry := range was.Seq2() {
 		earlier = append(earlier, entry)
@@ -101,14 +131,16 @@ func (d *difference) compareLists(name string, was, now reflect.Value) {
 	for _, entry := range now.Seq2() {
 		i := slices.IndexFunc(earlier, func(e reflect.Value) bool { return sameSubject(e, entry) })
 		if i < 0 {
-			d.lines = append(d.lines, name+" adds "+ruleValue(entry))
+			d.add(path, " adds ", ruleValue(entry))
 			continue
 		}
-		d.compare(name+"["+d.subject(earlier[i])+"]", earlier[i], entry)
+		inner := slices.Clone(path)
+		inner[len(inner)-1].Value = d.subject(earlier[i])
+		d.compare(inner, earlier[i], entry)
 		earlier = slices.Delete(earlier, i, i+1)
 	}
 	for _, entry := range earlier {
-		d.lines = append(d.lines, name+" removes "+ruleValue(entry))
+		d.add(path, " removes ", ruleValue(entry))
 	}
 }
 
@@ -118,8 +150,8 @@ func (d *difference) fallbacks(was, now *ChainRules) {
 		others := now.limit(before.Asset, ToAny)
 		moved := slices.DeleteFunc(slices.Clone(before.To), func(to string) bool { return to == ToAny || now.limit(before.Asset, to) != others })
 		if others != nil && len(moved) > 0 {
-			d.lines = append(d.lines, fmt.Sprintf("on %s, %s to %s falls under the limit %s", d.family.chainName(now.ChainID), before.Asset,
-				strings.Join(moved, ", "), ruleValue(reflect.ValueOf(*others))))
+			d.add(nil, "on ", d.chainName(now.ChainID), ", ", before.Asset, " to ", Separated(Addresses(moved), ", "),
+				" falls under the limit ", ruleValue(reflect.ValueOf(*others)))
 		}
 	}
 }
@@ -142,19 +174,16 @@ func sameSubject(was, now reflect.Value) bool {
 }
 
 // subject names an entry of a list by what sameSubject compares.
-func (d *difference) subject(entry reflect.Value) string {
+func (d *difference) subject(entry reflect.Value) Value {
 	switch e := entry.Interface().(type) {
 	case ChainRules:
-		return d.family.chainName(e.ChainID)
+		return d.chainName(e.ChainID)
 	case Asset:
 		return e.Symbol
 	case CallRule:
-		return e.Method + " on " + e.Contract
+		return Phrase{e.Method, " on ", Address(e.Contract)}
 	case Limit:
-		if len(e.To) > 1 {
-			return fmt.Sprintf("%s to %s and %d more", e.Asset, e.To[0], len(e.To)-1)
-		}
-		return e.Asset + " to " + strings.Join(e.To, "")
+		return Phrase{e.Asset, " to ", Address(e.To[0]), optional(len(e.To) > 1, " and ", len(e.To)-1, " more")}
 	}
 	return ""
 }
@@ -164,31 +193,32 @@ func isRuleList(v reflect.Value) bool {
 }
 
 // ruleValue writes a part of the rules on one line, much as a rules file has it.
-func ruleValue(v reflect.Value) string {
-	var parts []string
+func ruleValue(v reflect.Value) Value {
+	const unset = Unset("unset")
+	var parts []Value
 	switch {
 	case v.Kind() == reflect.Bool:
-		return strconv.FormatBool(v.Bool())
+		return v.Bool()
 	case v.IsZero(), v.Kind() == reflect.Slice && v.Len() == 0:
-		return "unset"
+		return unset
 	case v.Kind() == reflect.Pointer:
 		return ruleValue(v.Elem())
 	case v.Kind() == reflect.String:
-		return strconv.Quote(v.String())
+		return Quotation{v.Interface()}
 	case isRuleList(v):
 		for _, entry := range v.Seq2() {
 			parts = append(parts, ruleValue(entry))
 		}
-		return "[" + strings.Join(parts, ", ") + "]"
+		return Phrase{"[", Separated(parts, ", "), "]"}
 	case v.Kind() == reflect.Slice:
 		return base64.StdEncoding.EncodeToString(v.Bytes())
 	case v.Kind() == reflect.Struct:
-		for field, value := range v.Fields() {
-			if text := ruleValue(value); text != "unset" {
-				parts = append(parts, fieldWord(field)+": "+text)
+		for i := range v.NumField() {
+			if value := ruleValue(typedField(v, i)); value != unset {
+				parts = append(parts, Phrase{fieldWord(v.Type().Field(i)), ": ", value})
 			}
 		}
-		return "{" + strings.Join(parts, ", ") + "}"
+		return Phrase{"{", Separated(parts, ", "), "}"}
 	}
-	return fmt.Sprint(v.Interface())
+	return v.Interface()
 }

@@ -95,9 +95,9 @@ func (t *tally) check(l *Limit, id, what string) {
 	switch {
 	case t.bumpsUnapproved():
 	case l.ApprovalAbove.exceededBy(own, a.Decimals):
-		t.needsApprovers(fmt.Sprintf("it pays more than %s %s in one transaction", l.ApprovalAbove, l.Asset))
+		t.needsApprovers(fmt.Sprintf(causeAmount, l.ApprovalAbove, l.Asset))
 	case l.ApprovalAfter.exceededBy(total, a.Decimals):
-		t.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", what, l.ApprovalAfter, l.Asset, period))
+		t.needsApprovers(fmt.Sprintf(causeTotal, what, l.ApprovalAfter, l.Asset, period))
 	}
 }
 
@@ -115,7 +115,7 @@ func (t *tally) checkParts(l *Limit, id string) {
 			case !part.soft:
 				t.exhausted = cmp.Or(t.exhausted, t.overBudget(id, a, part.cap, part.words))
 			case !t.bumpsUnapproved():
-				t.needsApprovers(fmt.Sprintf("the total %s would be above %s %s in %s", part.words, part.cap, l.Asset, t.wallet.Rules.Period))
+				t.needsApprovers(fmt.Sprintf(causeTotal, part.words, part.cap, l.Asset, t.wallet.Rules.Period))
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	}
 	for _, m := range r.Messages {
 		if !was.allowsMessage(m) {
-			return fmt.Sprintf("messages that begin with %q are new", clip(m))
+			return fmt.Sprintf(causeNewMessages+"%q are new", clip(m))
 		}
 	}
 	for i := range r.Chains {

@@ -87,30 +87,6 @@ func (c SetRescue) basis(s *State) any { return s.Wallets().Of(c.Name).Revision 
 // replay has nothing to do, because a new epoch holds the wallet, and its release closes the rescue.
 func (c SetRescue) replay(*restore) Taken { return Taken{} }
 
-func (c SetRescue) words() []string {
-	all, p := []string{"name: " + string(c.Name)}, cmp.Or(c.Plan, &RescuePlan{})
-	on := func(chain uint64) string {
-		if chain == 0 {
-			return ""
-		}
-		return " on chain " + formatUint(chain)
-	}
-	all = append(all, "pays: any amount of any asset to "+p.To, "signed by: "+string(p.By), "open for: "+p.For.String())
-	if p.Addresses > 0 {
-		all = append(all, fmt.Sprintf("addresses: the first %d", p.Addresses))
-	}
-	for _, b := range p.Budgets {
-		all = append(all, fmt.Sprintf("fees and top-ups at most: %s of the chain's own coin%s", b.Amount, on(b.ChainID)))
-	}
-	for _, call := range p.Calls {
-		all = append(all, fmt.Sprintf("calls: %s%s with 0x%x", call.Contract, on(call.ChainID), call.Data))
-	}
-	if c.Reason != "" {
-		all = append(all, "reason: "+c.Reason)
-	}
-	return all
-}
-
 func (c SetRescue) apply(x *execution) error {
 	s := x.state
 	key, was, err := s.Wallets().find(c.Name)

@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/base64"
-	"fmt"
 	"math/big"
 	"slices"
 	"strings"
@@ -161,7 +159,7 @@ func (c *ChainRules) limit(symbol, to string) (found *Limit) {
 		case l.Asset != symbol:
 		case slices.Contains(l.To, to):
 			return l
-		case l.To[0] == ToAny && to != ToOwn:
+		case len(l.To) > 0 && l.To[0] == ToAny && to != ToOwn:
 			found = l
 		}
 	}
@@ -342,28 +340,3 @@ func isWord(s string, limit int) bool {
 func isAddress(s string) bool { return len(s) > maxSymbol && isWord(s, maxDestination) }
 
 func (a Approvers) group() string { return cmp.Or(a.Group, CustodiansGroup) }
-
-// The words for approvers keep the parts of a rule on one line: see Words.
-
-func (a Asset) word() string {
-	return fmt.Sprintf("%s is %s, with %d decimals", a.Symbol, a.Contract, a.Decimals)
-}
-
-func (r CallRule) word() string {
-	return fmt.Sprintf("%s on %s, approval=%t", r.Method, r.Contract, r.Approval)
-}
-
-func (l Limit) word() string {
-	text := fmt.Sprintf("%s to %s: per_transaction=%s per_period=%s approval_after=%s confirmed_by=%s", l.Asset, strings.Join(l.To, ", "),
-		cmp.Or(l.PerTransaction, "unlimited"), cmp.Or(l.PerPeriod, "unlimited"), cmp.Or(l.ApprovalAfter, "never"),
-		cmp.Or(base64.StdEncoding.EncodeToString(l.ConfirmedBy), "nobody"))
-	for _, field := range [][2]string{
-		{"approval_above", string(l.ApprovalAbove)}, {"without_approval", string(l.WithoutApproval)}, {"per_client", string(l.PerClient)},
-		{"per_destination", string(l.PerDestination)}, {"allow_lists", joined(l.AllowLists)},
-	} {
-		if field[1] != "" {
-			text += " " + field[0] + "=" + field[1]
-		}
-	}
-	return text
-}

@@ -48,7 +48,6 @@ func (c SignTransfer) repeatable()  {}
 func (c SignTransfer) requested() Command {
 	return SignTransfer{Name: c.Name, Transfer: c.Transfer, Terms: c.Terms}
 }
-func (c SignTransfer) words() []string          { return c.Transfer.words(c.Name, c.Terms) }
 func (c SignTransfer) apply(x *execution) error { return c.sign(x) }
 
 func (c SignRescue) key() KeyName { return c.Name }
@@ -56,7 +55,6 @@ func (c SignRescue) repeatable()  {}
 func (c SignRescue) requested() Command {
 	return SignRescue(SignTransfer(c).requested().(SignTransfer))
 }
-func (c SignRescue) words() []string          { return SignTransfer(c).words() }
 func (c SignRescue) apply(x *execution) error { return SignTransfer(c).sign(x) }
 
 // Repeatable reports whether a command does no harm when it is applied twice. Such a command needs no request id, so the limit on

@@ -104,7 +104,7 @@ func requestsPage(v *visit) error {
 	var forYou []*request
 	for i := range in.ForYou {
 		r := &in.ForYou[i]
-		r.Brief.Reported = slices.DeleteFunc(r.Brief.Reported, func(f approval.Fact) bool { return f == approval.UnknownDate })
+		r.Brief.Reported = slices.DeleteFunc(r.Brief.Reported, func(f approval.Fact) bool { return f.Vague })
 		forYou = append(forYou, r)
 	}
 	return v.render("requests", frame{Title: "Approvals", Section: "requests", Live: true, Slower: v.reportWallets(forYou...)}, in)

@@ -35,7 +35,7 @@ var words = template.FuncMap{
 	"place": advice.Place,
 
 	"plain": plain.Text, "action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
-	"approvedBy": approval.ApprovedBy, "pieces": approval.Pieces, "checksummed": approval.Checksummed,
+	"approvedBy": approval.ApprovedBy, "grouped": approval.Grouped, "checksummed": approval.Checksummed,
 	"onChain": approval.OnChain, "heading": func(part string) string { return headings[part] },
 
 	"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString,

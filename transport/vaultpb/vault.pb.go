@@ -16215,9 +16215,12 @@ type ChangeRequest struct {
 	Reason      string                 `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`   // see SignTransactionRequest; approvers do not sign it
 	// The present values of what an open request would replace, in the form of words; for a destruction, its versions and its wait. It is
 	// empty in a list, and for a command that replaces nothing.
-	Current       []string `protobuf:"bytes,41,rep,name=current,proto3" json:"current,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Current []string `protobuf:"bytes,41,rep,name=current,proto3" json:"current,omitempty"`
+	// The command with the present values in place of the new ones, encoded like command. It is set where current has words, and for a
+	// wallet's rules. Nodes before release 0.5 leave it empty.
+	CurrentCommand []byte `protobuf:"bytes,50,opt,name=current_command,json=currentCommand,proto3" json:"current_command,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChangeRequest) Reset() {
@@ -16379,6 +16382,13 @@ func (x *ChangeRequest) GetReason() string {
 func (x *ChangeRequest) GetCurrent() []string {
 	if x != nil {
 		return x.Current
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetCurrentCommand() []byte {
+	if x != nil {
+		return x.CurrentCommand
 	}
 	return nil
 }
@@ -31069,7 +31079,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"`\n" +
 	"\fRequestReply\x12:\n" +
 	"\arequest\x18\x01 \x01(\v2 .conclave.vault.v1.ChangeRequestR\arequest\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xdf\x04\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x88\x05\n" +
 	"\rChangeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
@@ -31092,7 +31102,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\acommand\x18\x10 \x01(\fR\acommand\x12\x14\n" +
 	"\x05basis\x18\x11 \x01(\fR\x05basis\x12\x16\n" +
 	"\x06reason\x18( \x01(\tR\x06reason\x12\x18\n" +
-	"\acurrent\x18) \x03(\tR\acurrent\"D\n" +
+	"\acurrent\x18) \x03(\tR\acurrent\x12'\n" +
+	"\x0fcurrent_command\x182 \x01(\fR\x0ecurrentCommand\"D\n" +
 	"\x06Quorum\x12\x14\n" +
 	"\x05needs\x18\x01 \x01(\tR\x05needs\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\tR\x04have\x12\x10\n" +

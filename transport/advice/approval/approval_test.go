@@ -30,13 +30,26 @@ var (
 
 func read(t *testing.T, c fsm.Command, current ...string) approval.Brief {
 	t.Helper()
+	return reported(t, c, &vaultpb.ChangeRequest{Current: current})
+}
+
+func encoded(t *testing.T, c fsm.Command) []byte {
+	t.Helper()
 	command, err := fsm.EncodeCommand(c)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return command
+}
+
+// reported reads a request with what a node says about it.
+func reported(t *testing.T, c fsm.Command, says *vaultpb.ChangeRequest) approval.Brief {
+	t.Helper()
+	command := encoded(t, c)
 	signed := warrant.Request{Requester: "spiffe://c/user/app", Expires: now.UnixMilli(), Command: command}
 	b, err := approval.Read(&vaultpb.ChangeRequest{
-		Id: signed.ID(), State: "waiting", Requester: signed.Requester, ExpiresAt: timestamppb.New(now), Command: command, Current: current,
+		Id: signed.ID(), State: "waiting", Requester: signed.Requester, ExpiresAt: timestamppb.New(now), Command: command,
+		Current: says.GetCurrent(), CurrentCommand: says.GetCurrentCommand(), Why: says.GetWhy(),
 		Words: []string{"name: harmless"}, Action: "key.get", Quorums: []*vaultpb.Quorum{{Needs: "2 of @officers"}},
 	}, now)
 	if err != nil {
@@ -259,23 +272,65 @@ func TestTheExamplesOfEIP55(t *testing.T) {
 	}
 }
 
-func TestASolanaAddressHasGroups(t *testing.T) {
-	if all := approval.Pieces("1 SOL to HAgk14JpMQLgt6rVgv7cBQFJWFto5Dqxi472uT3DKpqk"); len(all) != 3 || len(all[1].Groups) != 11 {
+func TestOnlyAddressesHaveGroups(t *testing.T) {
+	const to = "HAgk14JpMQLgt6rVgv7cBQFJWFto5Dqxi472uT3DKpqk"
+	all := read(t, paying(fsm.KindTransfer, fsm.Payment{To: to, Withdrawal: shop})).Lead[0].Pieces()
+	if len(all) != 3 || all[0].Text != "0 ETH to " || len(all[1].Groups) != 11 || all[2].Text != ", for withdrawal "+shop {
 		t.Errorf("%q", all)
 	}
 }
 
-func FuzzPiecesKeepTheText(f *testing.F) {
-	f.Add("7 ETH to 0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf, or bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
+func FuzzUsersTextIsNotRewritten(f *testing.F) {
+	for _, text := range []string{
+		"24h0m0s", "key.sign", "1000000", "2027-01-01T12:00:00Z", "0x5aaeb6053f3e94c9b9a09f33669435e7ef1beaed", "never",
+		"lost in transport: above 5000", "a 0x5aaeb6053f3e94c9b9a09f33669435e7ef1beaed per_period=1000", "x.rules.chains.limits",
+	} {
+		f.Add(text)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
-		var whole string
-		for _, p := range approval.Pieces(text) {
-			if whole += p.Text; p.Groups != nil && strings.Join(p.Groups, "") != p.Text {
-				t.Errorf("%q has the groups %q", p.Text, p.Groups)
-			}
+		if text == "" || len(text) > 1000 || strconv.Quote(text) != `"`+text+`"` {
+			t.Skip("a quotation would escape it")
 		}
-		if whole != text {
-			t.Errorf("%q became %q", text, whole)
+		typed, quoted := paying(fsm.KindTypedData), strconv.Quote(text)
+		typed.Transfer.Details = []string{"note = " + quoted}
+		limits := []fsm.ChainRules{{Limits: []fsm.Limit{{AllowLists: []string{text}}}}}
+		for want, c := range map[string]fsm.Command{
+			"class: " + text:                fsm.SetKeyClass{Name: "k", Class: text},
+			"label " + text + ": " + quoted: fsm.UpdateKey{Name: "k", SetLabels: []fsm.Label{{Name: text, Value: text}}},
+			"life=" + quoted:                fsm.UseKey{Operation: fsm.OpSign, Context: []fsm.Label{{Name: "life", Value: text}}},
+			"withdrawal " + text:            paying(fsm.KindTransfer, fsm.Payment{To: shop, Withdrawal: text}),
+			"note = " + quoted:              typed,
+			"allow lists " + text:           fsm.SetWalletRules{Rules: fsm.WalletRules{Chains: limits}},
+			"messages adds " + quoted:       fsm.SetWalletRules{Rules: fsm.WalletRules{Messages: []string{text}}},
+		} {
+			why := "the key would leave a lockdown (--label a=" + quoted + ")"
+			if _, updates := c.(fsm.UpdateKey); !updates {
+				why = "a rule"
+			}
+			b := reported(t, c, &vaultpb.ChangeRequest{Why: why, CurrentCommand: encoded(t, fsm.SetWalletRules{})})
+			has(t, lines(b.Lead)+lines(b.Terms)+lines(b.Reported), want+"\n", why+"\n")
 		}
 	})
+}
+
+func TestUsersTextCannotPassForAChange(t *testing.T) {
+	was := fsm.UpdateKey{Name: "k", Description: new(""), Purpose: new("a"), RotateEvery: new(day)}
+	c := fsm.UpdateKey{Name: "k", Description: new("none"), Purpose: new("b -> a"), RotateEvery: new(3 * day)}
+	b := reported(t, c, &vaultpb.ChangeRequest{CurrentCommand: encoded(t, was)})
+	has(t, fmt.Sprint(b.Changes), `{description none "none"}`, `{purpose a "b -> a"}`, "{rotation period 24 hours 3 days}")
+}
+
+func TestChangesOfRulesComeFromTheSignedBytes(t *testing.T) {
+	alike := shop[:20] + "7" + shop[21:]
+	c := fsm.SetWalletRules{Rules: fsm.WalletRules{Rescue: alike, Descriptor: "d"}}
+	says := &vaultpb.ChangeRequest{Why: "the period is shorter\nperiod changes from 2h0m0s to 1h0m0s"}
+	has(t, lines(reported(t, c, says).Reported), "change: period changes from 2h0m0s to 1h0m0s") // an older node
+	says.CurrentCommand = encoded(t, fsm.SetWalletRules{Rules: fsm.WalletRules{Rescue: shop}})
+	has(t, lines(reported(t, c, says).Reported), "not period changes", "! change: the wallet gets its descriptor",
+		"! change: rescue gets another address, which begins and ends like the old one\nold: "+shop+"\n! new: "+alike)
+}
+
+func TestACauseHasItsAmountAndPeriod(t *testing.T) {
+	says := &vaultpb.ChangeRequest{Why: "the total to any address would be above 5000 10s in 24h0m0s"}
+	has(t, lines(reported(t, paying(fsm.KindTransfer), says).Reported), "above 5,000 10s in 24 hours")
 }

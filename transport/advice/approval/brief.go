@@ -3,9 +3,7 @@ package approval
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -32,12 +30,6 @@ const Unreadable = "A request that this program cannot read"
 
 // maxLead is how many payments follow the headline. Of a larger batch they are the largest, and the others are among the terms.
 const maxLead = 3
-
-// Fact is one line of a brief. Its value may contain users' text.
-type Fact struct {
-	Name, Value string
-	Warns       bool // an approver should look twice
-}
 
 // Change is a value that the request replaces.
 type Change struct{ Name, Old, New string }
@@ -72,20 +64,14 @@ func Read(r *vaultpb.ChangeRequest, now time.Time) (Brief, error) {
 			"this program cannot read the command of request "+r.GetId()+": use the release that the cluster runs", nil)
 	}
 	b := Brief{Signed: signed, Command: command, open: r.GetState() == "waiting" || r.GetState() == "approved"}
-	terms := factsOf(fsm.Words(command))
+	terms := termsOf(command)
 	b.Headline = capital(headline(command, terms))
 	if i := slices.IndexFunc(terms, named("reason")); i >= 0 {
-		b.Reason = terms[i].Value
+		b.Reason = fsm.Word(terms[i].Value)
 		terms = slices.Delete(terms, i, i+1)
 	}
 	b.Reason = cmp.Or(b.Reason, r.GetReason())
-	b.Reported = notes(r)
-	if c, is := command.(fsm.ChangeKey); is && c.Action == fsm.ActionDestroy {
-		b.Reported = append(b.Reported, b.destruction(c, factsOf(r.GetCurrent()), now)...)
-	} else if len(r.GetCurrent()) > 0 {
-		b.Changes, terms = compare(factsOf(r.GetCurrent()), terms)
-	}
-	b.arrange(terms)
+	b.arrange(b.report(r, terms, now))
 	return b, nil
 }
 
@@ -132,128 +118,91 @@ func (b Brief) TermsHeading() string {
 	return SignedHeading
 }
 
-func factsOf(words []string) (all []Fact) {
-	for _, word := range words {
-		name, value, _ := strings.Cut(word, ": ")
-		all = append(all, Fact{Name: name, Value: value})
+// termsOf is fsm.TermsOf with the largest payments of a batch first, and with a term of its own for each label of an update.
+func termsOf(command fsm.Command) []fsm.Term {
+	if c, _ := transferOf(command); len(c.Transfer.Payments) > maxLead {
+		c.Transfer.Payments = slices.SortedStableFunc(slices.Values(c.Transfer.Payments), larger)
+		command = c
 	}
-	return all
+	use, _ := command.(fsm.UseKey)
+	issues := use.Operation == fsm.OpIssue || use.Operation == fsm.OpIssueCA // the node writes the context of these, and not the caller
+	terms := fsm.TermsOf(command)
+	for i, t := range terms {
+		switch l, _ := t.Value.(fsm.Label); {
+		case t.Name == "set_labels":
+			terms[i] = fsm.Term{Name: "label " + l.Name, Value: fsm.Quotation{Of: l.Value}}
+		case t.Name == "remove_labels":
+			terms[i] = fsm.Term{Name: "label " + fsm.Word(t.Value), Value: fsm.Unset("removed")}
+		case issues && l.Name == "life":
+			if life, err := time.ParseDuration(l.Value); err == nil {
+				terms[i].Value = fsm.Label{Name: l.Name, Value: plain.Duration(life)}
+			}
+		}
+	}
+	return terms
 }
 
-func named(name string) func(Fact) bool { return func(f Fact) bool { return f.Name == name } }
+func named(name string) func(fsm.Term) bool { return func(t fsm.Term) bool { return t.Name == name } }
 
-func valuesOf(facts []Fact, name string) (all []string) {
-	for _, f := range facts {
-		if f.Name == name {
-			all = append(all, f.Value)
+func valuesOf(terms []fsm.Term, names ...string) (all []fsm.Value) {
+	for _, t := range terms {
+		if slices.Contains(names, t.Name) {
+			all = append(all, t.Value)
 		}
 	}
 	return all
 }
-
-// rulesPath begins the name of each field of a wallet's rules.
-var rulesPath = regexp.MustCompile(`^rules\.(?:chains\.)?`)
 
 // leading are the terms that say where funds can go.
 var leading = []string{"pays", "the Safe pays", "adds", "removes"}
 
-// inToken matches a payment in a listed token. The token's contract gets a line of its own, so that nobody takes it for the destination.
-var inToken = regexp.MustCompile(`^(\S+ (\S+)) \(token (\S+)\)(.*)$`)
-
-func (b *Brief) arrange(terms []Fact) {
+func (b *Brief) arrange(terms []fsm.Term) {
 	transfer, pays := transferOf(b.Command)
 	b.Wallet = string(transfer.Name)
-	leads := len(slices.DeleteFunc(slices.Clone(terms), func(f Fact) bool { return !slices.Contains(leading, f.Name) })) <= maxLead
-	var tokens []Fact
-	for _, f := range largestFirst(terms, transfer.Transfer.Payments) {
+	few := len(valuesOf(terms, leading...)) <= maxLead
+	for _, t := range terms {
 		switch {
-		case f.Name == "action" && f.Value == string(fsm.ActionOf(b.Command)), pays && f == Fact{Name: "kind", Value: string(fsm.KindTransfer)}:
-			continue
-		case slices.Contains(leading, f.Name):
-			f.Value = Checksummed(f.Value)
-			if m := inToken.FindStringSubmatch(f.Value); m != nil {
-				f.Value = m[1] + m[4]
-				if token := (Fact{Name: m[2] + " contract", Value: m[3]}); !slices.Contains(tokens, token) {
-					tokens = append(tokens, token)
-				}
-			}
-			if strings.Contains(f.Value, " ") { // a bare address may begin with digits
-				f.Value = plain.Amount(f.Value)
-			}
-			if !leads && f.Name == "pays" && len(b.Lead) < maxLead {
-				b.Lead = append(b.Lead, Fact{Name: "pays (largest)", Value: f.Value})
-				continue
-			}
-			if leads {
-				b.Lead = append(b.Lead, f)
-				continue
-			}
-		case f.Name == "rules.descriptor" && len(signersOf(b.Command).keys) > 0:
+		case t.Name == "action" && t.Value == fsm.ActionOf(b.Command), t.Value == fsm.KindTransfer: // the headline says it
+		case few && slices.Contains(leading, t.Name):
+			b.Lead = append(b.Lead, fact(t.Name, t.Value))
+		case t.Name == "pays" && len(b.Lead) < maxLead:
+			b.Lead = append(b.Lead, fact("pays (largest)", t.Value))
+		case t.Name == "rules.descriptor" && len(signersOf(b.Command).keys) > 0:
 			b.Lead = append(b.Lead, signersOf(b.Command).facts()...)
-			continue
-		case pays && f.Name == "name":
-			f.Name = "wallet"
-		case pays && f.Name == "chain" && chains[transfer.Transfer.ChainID] != "":
-			f.Value = strings.TrimPrefix(OnChain(transfer.Transfer.ChainID), "on ") + " (chain ID " + f.Value + ")"
-		case strings.HasSuffix(f.Name, "rules.chains.limits"):
-			f = Fact{Name: "limit", Value: Checksummed(limitInWords(f.Value))}
+		case pays && t.Name == "name":
+			b.Terms = append(b.Terms, fact("wallet", t.Value))
+		case strings.HasSuffix(t.Name, "rules.chains.limits") && !isLabel(t.Name):
+			b.Terms = append(b.Terms, fact("limit", t.Value))
 		default:
-			f = Fact{Name: label(rulesPath.ReplaceAllString(f.Name, "")), Value: b.reword(f)}
+			b.Terms = append(b.Terms, fact(label(t.Name), t.Value))
 		}
-		b.Terms = append(b.Terms, f)
 	}
-	b.Terms = append(b.Terms, tokens...)
+	b.Terms = append(b.Terms, contracts(terms)...)
 }
 
-// label is the name of a field for people. A key's label keeps its own name.
-func label(field string) string {
-	if strings.HasPrefix(field, "label ") {
-		return field
-	}
-	return strings.NewReplacer("_", " ", ".", " ").Replace(field)
-}
-
-// reword is value, but it also knows the grants of the command.
-func (b *Brief) reword(f Fact) string {
-	if c, is := b.Command.(fsm.ChangeGrants); is {
-		for _, r := range rulesOf(c) {
-			if r.String() == f.Value {
-				return grant(r) + r.Conditions()
+// contracts gives the contract of each token that is paid a line of its own, so that nobody takes it for the destination.
+func contracts(terms []fsm.Term) (all []Fact) {
+	seen := map[fsm.InToken]bool{}
+	for _, t := range terms {
+		parts, _ := t.Value.(fsm.Phrase)
+		for _, part := range parts {
+			if token, is := part.(fsm.InToken); is && !seen[token] {
+				all, seen[token] = append(all, fact(token.Symbol+" contract", fsm.Address(token.Contract))), true
 			}
 		}
 	}
-	return value(f.Name, f.Value)
+	return all
 }
 
-// freeText are the last words of fields whose value a user chooses, and which stay exactly as they are.
-var freeText = []string{
-	"name", "key", "description", "purpose", "message", "messages", "memo", "data", "target", "labels", "id", "who", "list",
-}
+// isLabel reports whether a term is one of a key's labels, whose name a user has chosen.
+func isLabel(term string) bool { return strings.HasPrefix(term, "label ") }
 
-// value rewrites a value that, as a whole, is a duration, a time, an action or an identity.
-func value(name, text string) string {
-	const issued = " after it is issued"
-	if slices.Contains(freeText, name[strings.LastIndexAny(name, " ._")+1:]) {
-		return text
+// label is the name of a term for people.
+func label(term string) string {
+	if isLabel(term) {
+		return term
 	}
-	if name == "detail" { // a field of a typed message
-		return Checksummed(text)
-	}
-	if d, is := plain.ParseDuration(strings.TrimSuffix(text, issued)); is && strings.HasSuffix(text, issued) {
-		return plain.Duration(d) + issued
-	} else if is {
-		return plain.Duration(d)
-	}
-	if life, err := strconv.Unquote(strings.TrimPrefix(text, "life=")); err == nil && name == "context" {
-		return "life=" + strconv.Quote(plain.Text(life))
-	}
-	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return at.UTC().Format("2006-01-02 15:04:05 UTC")
-	}
-	if name == "owner" && strings.HasPrefix(text, "spiffe://") {
-		return string(fsm.WhoOf(fsm.Actor(text)))
-	}
-	return Checksummed(plain.Action(text))
+	return strings.NewReplacer("_", " ", ".", " ").Replace(strings.TrimPrefix(strings.TrimPrefix(term, "rules.chains."), "rules."))
 }
 
 func capital(s string) string {
@@ -264,13 +213,15 @@ func capital(s string) string {
 	return string(unicode.ToUpper(first)) + s[n:]
 }
 
-// some names the first few items, and counts the rest.
-func some(all []string, most int) string {
+// several names the first few items, and counts the rest.
+func several[T fsm.Value](all []T, most int) fsm.Phrase {
 	switch n := len(all); {
 	case n > most:
-		return strings.Join(all[:most], ", ") + " and " + plain.Amount(strconv.Itoa(n-most)) + " more"
+		return append(fsm.Separated(all[:most], ", "), " and ", plain.Number(n-most), " more")
 	case n > 1:
-		return strings.Join(all[:n-1], ", ") + " and " + all[n-1]
+		return append(fsm.Separated(all[:n-1], ", "), " and ", all[n-1])
 	}
-	return strings.Join(all, "")
+	return fsm.Separated(all, "")
 }
+
+func some(all []string, most int) string { return fsm.Word(several(all, most)) }

@@ -6,6 +6,7 @@
 //
 //	brief.go     Read, and the signed terms       headline.go  the act in one line      transfer.go  the act of a wallet
 //	report.go    notes, old values, destructions  wallets.go   earlier payments, limits  address.go   addresses for the eye
+//	fact.go      typed values as text
 //
-// Every line of fsm.Words is shown, also one that this package does not know. The only exceptions repeat the headline.
+// Every term of fsm.TermsOf is shown, also one that this package does not know. The only exceptions repeat the headline.
 package approval

@@ -14,18 +14,21 @@ import (
 const inHeadline = 3
 
 // headline says the act. A command that has no sentence of its own gets the name of its action, and what it is about.
-func headline(command fsm.Command, terms []Fact) string {
+func headline(command fsm.Command, terms []fsm.Term) string {
 	if own := cmp.Or(walletAct(command, terms), keyAct(command, terms), accessAct(command)); own != "" {
 		return own
 	}
 	about := string(fsm.KeyOf(command))
-	names := func(f Fact) bool {
+	names := func(f fsm.Term) bool {
 		return slices.Contains([]string{"holder", "who", "name", "address"}, f.Name) || strings.HasSuffix(f.Name, ".name")
 	}
 	if i := slices.IndexFunc(terms, names); i >= 0 {
-		about = cmp.Or(about, terms[i].Value)
+		about = cmp.Or(about, fsm.Word(terms[i].Value))
 	}
-	return strings.TrimSuffix(plain.Action(string(fsm.ActionOf(command)))+": "+about, ": ")
+	if about != "" {
+		about = ": " + about
+	}
+	return plain.Action(string(fsm.ActionOf(command))) + about
 }
 
 func versionOf(name fsm.KeyName, v fsm.Version) string {
@@ -35,7 +38,7 @@ func versionOf(name fsm.KeyName, v fsm.Version) string {
 	return fmt.Sprintf("version %d of key %s", v, name)
 }
 
-func keyAct(command fsm.Command, terms []Fact) string {
+func keyAct(command fsm.Command, terms []fsm.Term) string {
 	switch c := command.(type) {
 	case fsm.ChangeKey:
 		return stateChange(c)
@@ -113,14 +116,14 @@ var updateNames = map[string]string{
 }
 
 // updated names what an update changes. The label users comes first, because it gives access.
-func updated(c fsm.UpdateKey, terms []Fact) (all []string) {
+func updated(c fsm.UpdateKey, terms []fsm.Term) (all []string) {
 	if slices.Contains(c.RemoveLabels, fsm.UsersLabel) ||
 		slices.ContainsFunc(c.SetLabels, func(l fsm.Label) bool { return l.Name == fsm.UsersLabel }) {
 		all = append(all, "the users")
 	}
-	for _, f := range byLabel(terms) {
+	for _, f := range terms {
 		field := f.Name
-		if !strings.HasPrefix(field, "label ") {
+		if !isLabel(field) {
 			field, _, _ = strings.Cut(field, ".")
 		}
 		name := "the " + cmp.Or(updateNames[field], field)

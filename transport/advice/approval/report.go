@@ -2,9 +2,8 @@ package approval
 
 import (
 	"cmp"
-	"regexp"
+	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,147 +12,134 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-var (
-	// aside and warning match what fsm adds to a request beside the cause. Stored requests have these texts, so they do not change.
-	aside   = regexp.MustCompile(`^(?:the class has \d+ keys|\d+ grants name the group|@\S+ has \d+ members)`)
-	warning = regexp.MustCompile(`^(?:the requester's credential is new|version \d+ is known elsewhere)`)
-	// quotedAmount matches an amount in a wallet's rules, and setting one of the values of a limit.
-	quotedAmount, setting = regexp.MustCompile(`"\d+(?:\.\d+)?"`), regexp.MustCompile(` [a-z_]+=\S+`)
-	// listEntry matches a step in the path of a wallet's rule: limits[ETH to any].
-	listEntry = regexp.MustCompile(`\w+\[([^\]]*)\]\.`)
-)
+// report adds what the node says about the request. It returns the signed terms that are not among the changes.
+func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time) []fsm.Term {
+	why, differences, _ := strings.Cut(r.GetWhy(), "\n")
+	b.Reported = notes(b.Command, why, r.GetQuorums())
+	was, err := fsm.DecodeCommand(r.GetCurrentCommand())
+	current := printedTerms(r.GetCurrent())
+	if err == nil && reflect.TypeOf(was) == reflect.TypeOf(b.Command) {
+		current = termsOf(was)
+	}
+	switch c := b.Command.(type) {
+	case fsm.SetWalletRules:
+		if old, typed := was.(fsm.SetWalletRules); typed && err == nil {
+			b.Reported = append(b.Reported, changesOfRules(&old.Rules, &c.Rules)...)
+			break
+		}
+		for line := range strings.Lines(differences) { // a node before release 0.5 sends only text
+			b.Reported = append(b.Reported, fact("change", strings.TrimSpace(line)))
+		}
+	case fsm.ChangeKey:
+		if c.Action == fsm.ActionDestroy && b.open {
+			b.Reported = append(b.Reported, destruction(c, current, now)...)
+		}
+	default:
+		if len(current) > 0 {
+			b.Changes, terms = compare(current, terms)
+		}
+	}
+	return terms
+}
+
+// printed is a value that a node has sent as text. It is shown unaltered.
+type printed string
+
+// printedTerms names the values of the API's field current, which is all that a node sends for a destruction, or before release 0.5.
+func printedTerms(words []string) (all []fsm.Term) {
+	for _, word := range words {
+		name, value, _ := strings.Cut(word, ": ")
+		if name == "set_labels" {
+			name, value, _ = strings.Cut("label "+value, "=")
+		}
+		all = append(all, fsm.Term{Name: name, Value: printed(value)})
+	}
+	return all
+}
 
 // notes has why the request needs approval, and then what else the node has added.
-func notes(r *vaultpb.ChangeRequest) []Fact {
-	first, differences, _ := strings.Cut(r.GetWhy(), "\n")
-	var causes, needs []string
-	var others []Fact
-	for part := range strings.SplitSeq(first, "; ") {
-		if warns := warning.MatchString(part); warns || aside.MatchString(part) {
-			others = append(others, Fact{Name: "note", Value: part, Warns: warns})
-		} else if part != "" {
-			causes = append(causes, Checksummed(plain.Text(thousands(part))))
+func notes(command fsm.Command, why string, quorums []*vaultpb.Quorum) []Fact {
+	cause, others := fsm.ReadNotes(command, why)
+	if _, rules := command.(fsm.SetWalletRules); rules && cause != nil { // the stored text names only the first
+		cause = fsm.Phrase{"at least one change allows more: ", cause}
+	} else if cause == nil {
+		var needs []string
+		for _, q := range quorums {
+			needs = append(needs, q.GetNeeds())
 		}
+		cause = fsm.Phrase{"a rule requires ", several(needs, len(needs)), " for this"}
 	}
-	for _, q := range r.GetQuorums() {
-		needs = append(needs, q.GetNeeds())
+	all := []Fact{fact("why it needs approval", cause)}
+	for _, n := range others {
+		all = append(all, Fact{Name: "note", Value: n.Text, Warns: n.Warns})
 	}
-	for line := range strings.Lines(differences) {
-		line = strings.TrimSpace(line)
-		if path, values, is := strings.Cut(line, " changes from "); is && !strings.Contains(path, `"`) {
-			values = quotedAmount.ReplaceAllStringFunc(values, func(quoted string) string { return plain.Amount(strings.Trim(quoted, `"`)) })
-			line = label(listEntry.ReplaceAllString(path, "$1, ")) + " changes from " + values
-		}
-		others = append(others, changeOfRules(Checksummed(plain.Text(line)))...)
-	}
-	if r.GetAction() == string(fsm.ActionOf(fsm.SetWalletRules{})) && len(causes) > 0 { // the stored text names only the first
-		causes[0] = "at least one change allows more: " + causes[0]
-	}
-	why := cmp.Or(strings.Join(causes, "; "), "a rule requires "+some(needs, len(needs))+" for this")
-	return append([]Fact{{Name: "why it needs approval", Value: why}}, others...)
+	return all
 }
 
-// replacedAddress matches a change from one address to another.
-var replacedAddress = regexp.MustCompile(`^(.*) changes from "(` + address.String() + `)" to "(` + address.String() + `)"$`)
-
-// changeOfRules puts an old address above the new one, because in a sentence nobody sees that one digit differs.
-func changeOfRules(line string) []Fact {
-	if strings.HasPrefix(line, `descriptor changes from unset to "`) { // the signed terms have its keys
-		return []Fact{{Name: "change", Value: "the wallet gets its descriptor, which can never be changed", Warns: true}}
-	}
-	m := replacedAddress.FindStringSubmatch(line)
-	if m == nil {
-		return []Fact{{Name: "change", Value: line}}
-	}
-	what := m[1] + " gets another address"
-	if strings.EqualFold(Short(m[2]), Short(m[3])) {
-		what += ", which begins and ends like the old one"
-	}
-	return []Fact{{Name: "change", Value: what, Warns: true}, {Name: "old", Value: m[2]}, {Name: "new", Value: m[3], Warns: true}}
-}
-
-// limitInWords rewrites "ETH to any: per_period=2000 approval_after=never".
-func limitInWords(limit string) string {
-	return strings.Replace(setting.ReplaceAllStringFunc(limit, func(one string) string {
-		name, value, _ := strings.Cut(one, "=")
-		if value == "never" || value == "nobody" { // the rule is not set
-			return ""
+// changesOfRules puts an old address above the new one, because in a sentence nobody sees that one digit differs.
+func changesOfRules(was, signed *fsm.WalletRules) (all []Fact) {
+	for _, c := range signed.Changes(was, chainName) {
+		old, _ := c.Was.(fsm.Address)
+		switch next, _ := c.Now.(fsm.Address); {
+		case slices.ContainsFunc(c.Path, named("descriptor")) && was.Descriptor == "": // the signed terms have its keys
+			all = append(all, warning("change", "the wallet gets its descriptor, which can never be changed"))
+		case old != "" && next != "":
+			what := warning("change", c.Path, " gets another address")
+			if strings.EqualFold(Short(string(old)), Short(string(next))) {
+				what.write(", which begins and ends like the old one")
+			}
+			all = append(all, what, fact("old", old), warning("new", next))
+		default:
+			all = append(all, fact("change", c.Path, c.Says))
 		}
-		if quotedAmount.MatchString(`"` + value + `"`) {
-			value = plain.Amount(value)
-		}
-		return ";" + label(name) + " " + value
-	}), ":;", ":", 1)
+	}
+	return all
 }
-
-var threshold = regexp.MustCompile(`(?:above|more than) \d+`)
-
-func thousands(why string) string {
-	return threshold.ReplaceAllStringFunc(why, func(s string) string {
-		number := strings.LastIndex(s, " ") + 1
-		return s[:number] + plain.Amount(s[number:])
-	})
-}
-
-// UnknownDate is reported for a destruction whose wait is neither signed nor told by the node, as in a list.
-var UnknownDate = Fact{Name: "date", Value: "after the shortest wait that the key's class allows"}
 
 // destruction has the versions and the date. The wait begins only when the request is executed.
-func (b *Brief) destruction(c fsm.ChangeKey, current []Fact, now time.Time) []Fact {
-	if !b.open {
-		return nil
-	}
+func destruction(c fsm.ChangeKey, current []fsm.Term, now time.Time) (all []Fact) {
 	const shown = 20
-	var all []Fact
 	if versions := valuesOf(current, "version"); len(versions) == 1 {
-		all = append(all, Fact{Name: "destroys", Value: "version " + versions[0]})
+		all = append(all, fact("destroys", "version ", versions[0]))
 	} else if len(versions) > 1 {
-		all = append(all, Fact{Name: "destroys", Value: "versions " + some(versions, shown)})
+		all = append(all, fact("destroys", "versions ", several(versions, shown)))
 	}
-	reported, _ := plain.ParseDuration(strings.Join(valuesOf(current, "after"), ""))
-	wait := cmp.Or(c.After, reported)
+	wait := c.After
+	if reported, err := time.ParseDuration(fsm.Word(fsm.Phrase(valuesOf(current, "after")))); err == nil {
+		wait = cmp.Or(wait, reported)
+	}
 	if wait == 0 {
-		return append(all, UnknownDate)
+		return append(all, Fact{Name: "date", Value: "after the shortest wait that the key's class allows", Vague: true})
 	}
-	return append(all, Fact{
-		Name: "date", Value: plain.Date(now.Add(wait)) + " at the earliest, which is " + plain.Duration(wait) + " after the request is executed",
-	})
+	return append(all, fact("date", plain.Date(now.Add(wait)), " at the earliest, which is ", wait, " after the request is executed"))
 }
-
-const unset = "none"
 
 // compare pairs the present values with the signed ones. It returns the signed terms that stay as they are, so that a node which
 // reports wrong values still hides none of them.
-func compare(current, signed []Fact) (changes []Change, rest []Fact) {
-	current, signed = byLabel(current), byLabel(signed)
+func compare(current, signed []fsm.Term) (changes []Change, rest []fsm.Term) {
+	same := func(was, now fsm.Value) bool { return was == printed(fsm.Word(now)) || reflect.DeepEqual(was, now) }
 	var changed []string
-	for _, f := range slices.Concat(signed, current) {
-		before, after := valuesOf(current, f.Name), valuesOf(signed, f.Name)
-		if !slices.Equal(before, after) && !slices.Contains(changed, f.Name) {
-			name := cmp.Or(updateNames[f.Name], label(strings.TrimPrefix(f.Name, "class.")))
-			changed, changes = append(changed, f.Name), append(changes, Change{name, list(f.Name, before), list(f.Name, after)})
+	for _, t := range slices.Concat(signed, current) {
+		before, after := valuesOf(current, t.Name), valuesOf(signed, t.Name)
+		if !slices.EqualFunc(before, after, same) && !slices.Contains(changed, t.Name) {
+			name := cmp.Or(updateNames[t.Name], label(strings.TrimPrefix(t.Name, "class.")))
+			changed, changes = append(changed, t.Name), append(changes, Change{name, list(before), list(after)})
 		}
 	}
-	return changes, slices.DeleteFunc(signed, func(f Fact) bool { return slices.Contains(changed, f.Name) })
+	return changes, slices.DeleteFunc(signed, func(t fsm.Term) bool { return slices.Contains(changed, t.Name) })
 }
 
-func list(name string, values []string) string {
-	for i := range values {
-		values[i] = value(name, values[i])
-	}
-	return cmp.Or(strings.Join(values, ", "), unset)
-}
-
-// byLabel gives each label of an update a field of its own. Its value stays quoted, so that it cannot pass for the word of a removal.
-func byLabel(facts []Fact) []Fact {
-	facts = slices.Clone(facts)
-	for i, f := range facts {
-		name, quoted, _ := strings.Cut(f.Value, "=")
-		if _, err := strconv.Unquote(quoted); f.Name == "set_labels" && err == nil {
-			facts[i] = Fact{Name: "label " + name, Value: quoted}
-		} else if f.Name == "remove_labels" {
-			facts[i] = Fact{Name: "label " + f.Value, Value: "removed"}
+// list writes one side of a change. It quotes a user's text that could pass for no value, for several, or for both sides.
+func list(values []fsm.Value) string {
+	const unset = "none"
+	unusual := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`,">`, r) }
+	for i, v := range values {
+		switch v.(type) {
+		case string, fsm.Who, fsm.Actor:
+			if text := fact("", v).Value; text == unset || strings.ContainsFunc(text, unusual) {
+				values[i] = fsm.Quotation{Of: text}
+			}
 		}
 	}
-	return facts
+	return cmp.Or(fact("", fsm.Separated(values, ", ")).Value, unset)
 }

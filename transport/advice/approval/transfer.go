@@ -13,8 +13,8 @@ import (
 
 // chains has well-known chain IDs (EIP-155). Any other chain is shown by its number.
 var chains = map[uint64]string{
-	1: "on Ethereum", 10: "on OP Mainnet", 56: "on BNB Smart Chain", 100: "on Gnosis", 137: "on Polygon", 8453: "on Base",
-	42161: "on Arbitrum One", 43114: "on Avalanche C-Chain", 11155111: "on the Sepolia testnet",
+	1: "Ethereum", 10: "OP Mainnet", 56: "BNB Smart Chain", 100: "Gnosis", 137: "Polygon", 8453: "Base",
+	42161: "Arbitrum One", 43114: "Avalanche C-Chain", 11155111: "the Sepolia testnet",
 }
 
 // OnChain names the chain of an ID: "on Ethereum". It is empty for 0.
@@ -22,7 +22,14 @@ func OnChain(id uint64) string {
 	if id == 0 {
 		return ""
 	}
-	return cmp.Or(chains[id], fmt.Sprintf("on chain %d", id))
+	return "on " + chainName(id)
+}
+
+func chainName(id uint64) string {
+	if id == 0 {
+		return "its chain"
+	}
+	return cmp.Or(chains[id], fmt.Sprintf("chain %d", id))
 }
 
 func transferOf(command fsm.Command) (fsm.SignTransfer, bool) {
@@ -33,7 +40,7 @@ func transferOf(command fsm.Command) (fsm.SignTransfer, bool) {
 	return c, is
 }
 
-func walletAct(command fsm.Command, terms []Fact) string {
+func walletAct(command fsm.Command, terms []fsm.Term) string {
 	switch c := command.(type) {
 	case fsm.SignTransfer:
 		return transferAct(c, terms)
@@ -57,7 +64,7 @@ func walletAct(command fsm.Command, terms []Fact) string {
 }
 
 func listChange(c fsm.ChangeAddressList) string {
-	list, what := "allow list "+c.Name, plain.Amount(fmt.Sprint(len(c.Addresses)+int(c.Count)))+" addresses"
+	list, what := "allow list "+c.Name, plain.Number(len(c.Addresses)+int(c.Count))+" addresses"
 	if c.Kind.Deny {
 		list = "deny list " + c.Name
 	}
@@ -73,10 +80,14 @@ func listChange(c fsm.ChangeAddressList) string {
 	return "add " + what + " to " + list
 }
 
-func transferAct(c fsm.SignTransfer, terms []Fact) string {
+func transferAct(c fsm.SignTransfer, terms []fsm.Term) string {
 	t, on := c.Transfer, OnChain(c.Transfer.ChainID)
-	if network := valuesOf(terms, "chain"); on == "" && len(network) > 0 {
-		on = "on " + capital(strings.TrimSuffix(network[0], " mainnet"))
+	for _, term := range terms {
+		if n, is := term.Value.(fsm.Network); is {
+			if on = "on " + capital(string(n.Family)); n.Name != "mainnet" {
+				on = phrase(on, n.Name)
+			}
+		}
 	}
 	if t.BySafe {
 		on = phrase("from Safe", Short(t.From), on)
@@ -156,7 +167,7 @@ func payments(terms fsm.Terms, all []fsm.Payment, on string) string {
 func recipients(all []fsm.Payment) string {
 	switch to := destinations(all); {
 	case len(to) > 1:
-		return plain.Amount(fmt.Sprint(len(to))) + " addresses"
+		return plain.Number(len(to)) + " addresses"
 	case all[0].Own:
 		return "its own address " + Short(to[0])
 	default:
@@ -166,23 +177,6 @@ func recipients(all []fsm.Payment) string {
 
 // larger puts large payments first, so that none hides at the end of a batch. A batch has one asset.
 func larger(p, q fsm.Payment) int { return q.Amount.Int().Cmp(p.Amount.Int()) }
-
-// largestFirst sorts the terms that stand for the payments of a batch, of which there is one for each.
-func largestFirst(terms []Fact, payments []fsm.Payment) []Fact {
-	first := slices.IndexFunc(terms, named("pays"))
-	if len(payments) <= maxLead || first < 0 || first+len(payments) > len(terms) {
-		return terms
-	}
-	order, sorted := make([]int, len(payments)), slices.Clone(terms)
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortStableFunc(order, func(i, j int) int { return larger(payments[i], payments[j]) })
-	for place, i := range order {
-		sorted[first+place] = terms[first+i]
-	}
-	return sorted
-}
 
 // destinations lists each address once.
 func destinations(all []fsm.Payment) (to []string) {

@@ -81,7 +81,7 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 	b.Reported = slices.Insert(b.Reported, 1, facts...)
 }
 
-func notKnown(err error) string { return "not known: " + plain.Text(kind.Received(err).Error()) }
+func notKnown(err error) string { return "not known: " + kind.Received(err).Error() }
 
 // mayRead asks first, because trying without the right would leave a refusal in the logs.
 func (ws *Wallets) mayRead(ctx context.Context, name string) error {
@@ -219,8 +219,7 @@ func (w *walletReport) paid(t fsm.Transfer) []Fact {
 	case len(to) == 1:
 		answer.Value = fmt.Sprintf("%s (%s)", no, w.searched())
 	default:
-		answer.Value = fmt.Sprintf("%s for %d of %d addresses (%s): %s",
-			no, len(fresh), len(to), w.searched(), Checksummed(some(fresh, namedNew)))
+		answer.write(no, " for ", len(fresh), " of ", len(to), " addresses (", w.searched(), "): ", several(fsm.Addresses(fresh), namedNew))
 	}
 	return append([]Fact{answer}, lookalikes(fresh, paid)...)
 }
@@ -234,8 +233,8 @@ func lookalikes(fresh []string, paid map[string]earlier) (all []Fact) {
 	}
 	for _, address := range fresh {
 		if other := known[strings.ToLower(Short(address))]; other != "" {
-			all = append(all, Fact{Name: Lookalike, Warns: true,
-				Value: Checksummed(address + " begins and ends like another address that was paid before, " + other)})
+			all = append(all, warning(Lookalike,
+				fsm.Address(address), " begins and ends like another address that was paid before, ", fsm.Address(other)))
 		}
 	}
 	return all

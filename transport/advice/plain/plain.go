@@ -3,6 +3,7 @@
 package plain
 
 import (
+	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -58,6 +59,12 @@ func Amount(text string) string {
 
 // Date writes a time to the minute, in UTC like the logs.
 func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+
+// Time is Date to the second.
+func Time(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+
+// Number separates the thousands of a count.
+func Number[N int | uint64](n N) string { return Amount(fmt.Sprint(n)) }
 
 // actionNames are for actions whose description in the table of actions is too long, or fits only the command and not all of its events.
 var actionNames = map[fsm.Action]string{

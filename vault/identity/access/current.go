@@ -8,43 +8,56 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// current returns the present values of what a command would change, in the form of fsm.Words. Approvers compare them with the signed
-// command, and need no right to read the object. It is nil for a command that replaces nothing.
-func current(s *fsm.State, command fsm.Command) []string {
-	k := s.KeyRecord(fsm.KeyOf(command))
-	if fsm.KeyOf(command) != "" && (k == nil || k.Destroyed()) {
+// addCurrent adds the present values of what the request would change. Approvers compare them with the signed command, and need no right
+// to read the object.
+func (r *Request) addCurrent(s *fsm.State) (err error) {
+	k := s.KeyRecord(fsm.KeyOf(r.Command))
+	if fsm.KeyOf(r.Command) != "" && (k == nil || k.Destroyed()) {
 		return nil
 	}
+	if c, is := r.Command.(fsm.ChangeKey); is && c.Action == fsm.ActionDestroy {
+		r.Current = destruction(s, k, c)
+	} else if was := current(s, k, r.Command); was != nil {
+		if _, rules := was.(fsm.SetWalletRules); !rules { // Difference has their text
+			r.Current = fsm.Words(was)
+		}
+		r.CurrentCommand, err = fsm.EncodeCommand(was)
+	}
+	return err
+}
+
+// current returns the command with the present values in place of the new ones; nil if it replaces nothing.
+func current(s *fsm.State, k *fsm.Key, command fsm.Command) fsm.Command {
 	switch c := command.(type) {
-	case fsm.ChangeKey:
-		if c.Action == fsm.ActionDestroy {
-			return destruction(s, k, c)
+	case fsm.SetWalletRules:
+		if w := s.Wallets().Of(c.Name); w != nil {
+			return fsm.SetWalletRules{Name: c.Name, Rules: w.Rules}
 		}
 	case fsm.UpdateKey:
-		return fsm.Words(beforeUpdate(k, c))
+		return beforeUpdate(k, c)
 	case fsm.SetKeyClass:
-		return fsm.Words(fsm.SetKeyClass{Name: k.Name, Class: k.Class})
+		return fsm.SetKeyClass{Name: k.Name, Class: k.Class}
 	case fsm.SetBudget:
-		return fsm.Words(fsm.SetBudget{Name: k.Name, Limit: s.Ledger().Limit(k)})
+		return fsm.SetBudget{Name: k.Name, Limit: s.Ledger().Limit(k)}
 	case fsm.UpdateClass:
 		if class, found := s.Classes().Get(c.Class.Name); found {
 			class.CreatedAt, class.Revision = c.Class.CreatedAt, c.Class.Revision // the cluster sets them
-			return fsm.Words(fsm.UpdateClass{Class: class, Revision: c.Revision})
+			return fsm.UpdateClass{Class: class, Revision: c.Revision}
 		}
 	case fsm.RequireApproval:
 		rule := s.Approvals().Rule(c.Rule.Operation)
 		rule.Operation = c.Rule.Operation
-		return fsm.Words(fsm.RequireApproval{Rule: rule})
+		return fsm.RequireApproval{Rule: rule}
 	case fsm.SetTemplate:
 		for _, was := range s.Issuers().Of(c.Key).Templates {
 			if was.Name == c.Template.Name {
 				was.Revision = c.Template.Revision
-				return fsm.Words(fsm.SetTemplate{Key: c.Key, Template: was})
+				return fsm.SetTemplate{Key: c.Key, Template: was}
 			}
 		}
 	case fsm.SetIssuer:
 		restate(&c.URL, s.Issuers().Of(c.Key).URL)
-		return fsm.Words(c)
+		return c
 	}
 	return nil
 }

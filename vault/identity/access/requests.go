@@ -30,6 +30,8 @@ type Request struct {
 	Difference []string
 	// Current has the present values of what an open request would replace. Lists leave it out too.
 	Current []string
+	// CurrentCommand has them as an encoded command.
+	CurrentCommand []byte
 }
 
 // Notes are what approvers must know beside the command, a line for each.
@@ -119,9 +121,9 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 	found := k.request(s, r)
 	found.Difference = s.Wallets().Difference(r)
 	if found.State == Waiting || found.State == Approved {
-		found.Current = current(s, found.Command)
+		err = found.addCurrent(s)
 	}
-	return found, s.Applied(), nil
+	return found, s.Applied(), err
 }
 
 // Decide approves a request, rejects it or withdraws it.

@@ -90,7 +90,7 @@ func inWords(ctx context.Context, e *cli.Env, c *client.Client, r *vaultpb.Chang
 func withGroups(facts []approval.Fact) (all []approval.Fact) {
 	for _, f := range facts {
 		all = append(all, f)
-		for _, piece := range approval.Pieces(f.Value) {
+		for _, piece := range f.Pieces() {
 			if piece.Groups != nil {
 				all = append(all, approval.Fact{Name: "to compare", Value: strings.Join(piece.Groups, " ")})
 			}

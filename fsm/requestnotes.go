@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// These are the parts of ChangeRequest.Why that ReadNotes knows. The state stores that text, so they never change.
+const (
+	noteNewCredential  = "the requester's credential is new, and was issued by %v" //nolint:gosec // a sentence, and no credential
+	noteKnownElsewhere = "version %v is known elsewhere: who has it can %v without the cluster"
+	noteClassKeys      = "the class has %v keys"
+	noteGroupGrants    = "%v grants name the group"
+
+	causeNewMessages = "messages that begin with "
+	causeAmount      = "it pays more than %v %v in one transaction"
+	causeTotal       = "the total %v would be above %v %v in %v"
+)
+
+// Note is what the state machine has added to a request beside its cause.
+type Note struct {
+	Text  string
+	Warns bool
+}
+
+// ReadNotes divides the stored ChangeRequest.Why of a command into its cause, which is nil if it has none, and its notes.
+//
+// A cause can quote users' text, and so can the members of groups. The groups therefore stay one note, and the other notes are taken
+// from the end, in the one order in which they are written. Text that only looks like a note stays inside what quotes it.
+func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
+	const separator = "; "
+	rest := separator + why
+	switch c.(type) {
+	case ChangeGrants, RequireApproval, SetWalletRules, UpdateClass, SetKeyClass: // see execution.named
+		after := strings.TrimPrefix(rest, separator+causeNewMessages)
+		if message, err := strconv.QuotedPrefix(after); err == nil {
+			after = after[len(message):]
+		}
+		if _, groups, has := strings.Cut(after, separator+"@"); has {
+			rest, notes = strings.TrimSuffix(rest, separator+"@"+groups), []Note{{Text: "@" + groups}}
+		}
+	}
+	for _, format := range []Note{{noteClassKeys, false}, {noteGroupGrants, false}, {noteKnownElsewhere, true}, {noteNewCredential, true}} {
+		i := strings.LastIndex(rest, separator)
+		if i < 0 {
+			break
+		}
+		last := rest[i+len(separator):]
+		if !strings.ContainsAny(last, `")`) && unformat(format.Text, last) != nil { // these characters close users' text
+			rest, notes = rest[:i], slices.Insert(notes, 0, Note{last, format.Warns})
+		}
+	}
+	return readCause(c, strings.TrimPrefix(rest, separator)), notes
+}
+
+// readCause gives the amounts, periods and addresses in the causes of wallets their types.
+func readCause(c Command, text string) Phrase {
+	switch c.(type) {
+	case SignTransfer:
+		if v := unformat(causeAmount, text); v != nil {
+			return phraseOf(causeAmount, Decimal(v[0]), v[1])
+		}
+		if v := unformat(causeTotal, text); v != nil {
+			if period, err := time.ParseDuration(v[3]); err == nil && period.String() == v[3] {
+				return phraseOf(causeTotal, withAddresses(v[0]), Decimal(v[1]), v[2], period)
+			}
+		}
+	case SetWalletRules:
+		first, lists, has := strings.Cut(text, "; ")
+		return optional(text != "", withAddresses(first), optional(has, "; ", lists))
+	}
+	return optional(text != "", text)
+}
+
+// unformat returns what stands in a text for each %v of a format; nil if the text has another form.
+func unformat(format, text string) (values []string) {
+	literals := strings.Split(format, "%v")
+	text, fits := strings.CutPrefix(text, literals[0])
+	for _, literal := range literals[1 : len(literals)-1] {
+		value, rest, found := strings.Cut(text, literal)
+		values, text, fits = append(values, value), rest, fits && found
+	}
+	if last, ends := strings.CutSuffix(text, literals[len(literals)-1]); fits && ends {
+		return append(values, last)
+	}
+	return nil
+}
+
+// phraseOf puts a value in the place of each %v of a format.
+func phraseOf(format string, values ...Value) (p Phrase) {
+	for _, v := range values {
+		literal, rest, _ := strings.Cut(format, "%v")
+		p, format = append(p, literal, v), rest
+	}
+	return append(p, format)
+}
+
+// withAddresses marks the hexadecimal addresses in a stored or signed text of a wallet. It stops at the first quotation mark, because
+// users' text follows it.
+func withAddresses(text string) (p Phrase) {
+	const digits = 40
+	for {
+		before, after, found := strings.Cut(text, " 0x")
+		if !found || strings.Contains(before, `"`) {
+			return append(p, optional(text != "", text)...)
+		}
+		text = strings.TrimLeft(after, "0123456789abcdefABCDEF")
+		if number := after[:len(after)-len(text)]; len(number) == digits {
+			p = append(p, before+" ", Address("0x"+number))
+		} else {
+			p = append(p, before+" 0x"+number)
+		}
+	}
+}

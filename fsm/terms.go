@@ -1,0 +1,149 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm/warrant"
+)
+
+// Term is one fact of a command, for those who are to approve it. Terms are no part of the state.
+type Term struct {
+	Name  string
+	Value Value
+}
+
+// Value is a field of a command, or one of the types below. Its type alone decides how it is shown: an Address, a Decimal or a duration
+// may be formatted for people, and a string stays as it is.
+type Value = any
+
+// The values that fields do not have by themselves.
+type (
+	// Phrase is a sequence of values that are written without separators.
+	Phrase []Value
+	// Quotation is a value in quotation marks.
+	Quotation struct{ Of Value }
+	// Unset is the word for a value that is not set, such as "none".
+	Unset string
+	// Lifetime is how long a certificate is valid after it is issued.
+	Lifetime time.Duration
+)
+
+// TermsOf has a term for each field of a command that is set. It reads the struct itself, so no field can be left out, unless the
+// command has a terms method.
+func TermsOf(c Command) []Term {
+	if r, is := c.(RecordCertificate); is && r.Certificate.NotBefore == 0 { // see requested; backdating is no part of its life
+		r.Certificate.NotAfter = r.Certificate.NotAfter.Add(-warrant.Backdate)
+		c = r
+	}
+	if own, has := c.(interface{ terms() []Term }); has {
+		return own.terms()
+	}
+	return appendTerms(nil, "", reflect.ValueOf(c))
+}
+
+// appendSet adds a term unless its value is zero.
+func appendSet(all []Term, name string, v Value) []Term {
+	if reflect.ValueOf(v).IsZero() {
+		return all
+	}
+	return append(all, Term{name, v})
+}
+
+func appendTerms(all []Term, name string, v reflect.Value) []Term {
+	if v.IsZero() {
+		return all
+	}
+	if v = reflect.Indirect(v); v.IsZero() {
+		return append(all, Term{name, Unset("none")})
+	}
+	if value, whole := wholeValue(v); whole {
+		return append(all, Term{name, value})
+	}
+	if v.Kind() == reflect.Slice {
+		for _, item := range v.Seq2() {
+			all = appendTerms(all, name, item)
+		}
+		return all
+	}
+	for i := range v.NumField() {
+		field, inner := v.Type().Field(i), name
+		if !field.Anonymous || field.Type.Kind() != reflect.Struct {
+			inner = strings.TrimPrefix(name+"."+fieldWord(field), ".")
+		}
+		all = appendTerms(all, inner, typedField(v, i))
+	}
+	return all
+}
+
+// wholeValue returns the value of a field that makes a single term.
+func wholeValue(v reflect.Value) (Value, bool) {
+	switch value := v.Interface().(type) {
+	case Time:
+		if life := value.Sub(0); life <= 2*MaxCertificateLife { // see RecordCertificate.requested
+			return Lifetime(life), true
+		}
+	case interface{ phrase() Phrase }:
+		return value.phrase(), true
+	case Label, Rule, Approval, []byte:
+		return value, true
+	}
+	return v.Interface(), v.Kind() != reflect.Struct && v.Kind() != reflect.Slice
+}
+
+var wordBegins = regexp.MustCompile(`([a-z])([A-Z])`)
+
+func fieldWord(f reflect.StructField) string {
+	return strings.ToLower(wordBegins.ReplaceAllString(f.Name, "${1}_${2}"))
+}
+
+// Words prints each term of a command as "name: value". The API returns these lines, so they keep their bytes.
+func Words(c Command) (all []string) {
+	for _, t := range TermsOf(c) {
+		all = append(all, t.Name+": "+Word(t.Value))
+	}
+	return all
+}
+
+// Word prints a value as Words does.
+func Word(value Value) string {
+	switch v := value.(type) {
+	case Phrase:
+		var text strings.Builder
+		for _, part := range v {
+			text.WriteString(Word(part))
+		}
+		return text.String()
+	case Quotation:
+		return strconv.Quote(Word(v.Of))
+	case Lifetime:
+		return time.Duration(v).String() + " after it is issued"
+	case Label:
+		return fmt.Sprintf("%s=%q", v.Name, v.Value)
+	case Approval:
+		return v.Operation + ": " + v.Quota()
+	case interface{ word() string }:
+		return v.word()
+	case [32]byte:
+		return fmt.Sprintf("%x", v)
+	case []byte:
+		if len(v) > 64 {
+			return fmt.Sprintf("%d bytes with SHA-256 %x", len(v), sha256.Sum256(v))
+		}
+		return fmt.Sprintf("%x", v)
+	}
+	return fmt.Sprint(value)
+}
+
+// Separated puts a separator between values.
+func Separated[T Value](values []T, separator string) (p Phrase) {
+	for _, v := range values {
+		p = append(p, separator, v)
+	}
+	return p[min(1, len(p)):]
+}
