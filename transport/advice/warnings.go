@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -80,6 +82,10 @@ var wordings = slices.Concat([]wording{
 type Condition struct {
 	Name  string
 	Lines []string
+	// Nodes has the node of each line. It is empty for a condition of the whole cluster.
+	Nodes []string
+	// Alike reports whether the lines differ only in their nodes.
+	Alike bool
 }
 
 // Conditions evaluates the rows of alert.Rules whose facts the status has. Unlike a node it does not wait for a condition to last,
@@ -87,17 +93,21 @@ type Condition struct {
 func Conditions(s *vaultpb.StatusReply, now time.Time) (all []Condition) {
 	cluster := clusterFacts(s, now)
 	for _, w := range wordings {
-		var lines []string
+		c := Condition{Name: w.condition}
 		if w.cluster != nil && holds(w.condition, cluster) {
-			lines = w.cluster(s)
+			c.Lines = w.cluster(s)
 		}
+		variants := map[string]bool{}
 		for _, n := range s.GetNodes() {
 			if w.node != nil && holds(w.condition, nodeFacts(n, now)) {
-				lines = append(lines, w.node(n))
+				c.Lines, c.Nodes = append(c.Lines, w.node(n)), append(c.Nodes, n.GetId())
+				unnamed := proto.CloneOf(n)
+				unnamed.Id = ""
+				variants[w.node(unnamed)] = true
 			}
 		}
-		if len(lines) > 0 {
-			all = append(all, Condition{w.condition, lines})
+		if c.Alike = len(variants) == 1; len(c.Lines) > 0 {
+			all = append(all, c)
 		}
 	}
 	return all

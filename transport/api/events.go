@@ -36,7 +36,7 @@ func misuseToPB(m *fsm.Misuse) *vaultpb.Alert {
 		Name: string(m.Kind), Severity: r.Severity(), Since: stamp(m.First), What: what, Why: r.Why, Next: next,
 		Event: &vaultpb.AlertEvent{
 			Id: m.ID, Actor: string(m.Who), Key: string(m.Key), Version: uint32(m.Version), Action: m.Action, Credential: m.Credential,
-			Address: m.Address, Count: m.Count, LastAt: stamp(m.Last),
+			Address: m.Address, Count: m.Count, LastAt: stamp(m.Last), Cause: m.Detail, Folded: m.Folded,
 		},
 	}
 }

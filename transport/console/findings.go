@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,20 +17,9 @@ const notice, toDo = "notice", "to do"
 // or requests. The most specific of them is shown, with the alert's severity.
 type finding struct {
 	Severity string
-	Lines    []string       // of a condition
-	Alert    *vaultpb.Alert // nil if there are Lines
-	nodes    []string       // that have raised it
-}
-
-// Where names the nodes that the alert is about; empty: the cluster.
-func (f finding) Where() string {
-	switch len(f.nodes) {
-	case 0:
-		return ""
-	case 1:
-		return "Node " + f.nodes[0]
-	}
-	return "Nodes " + strings.Join(f.nodes, ", ")
+	Lines    []string       // what is wrong; empty for an event
+	Alert    *vaultpb.Alert // the first alert of the condition; nil if the lines come from the status
+	Event    *advice.Event  // nil unless the alert is about misuse
 }
 
 // conditionOf has the alerts whose condition has another name.
@@ -47,11 +35,16 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 	if raised("keys-held") >= 0 { // only the alert knows of held limits and wallets
 		conditions = slices.DeleteFunc(conditions, func(one advice.Condition) bool { return one.Name == "keys-held" })
 	}
-	holds := func(name string) bool {
-		return slices.ContainsFunc(conditions, func(one advice.Condition) bool { return one.Name == name })
+	holds := func(name, node string) bool {
+		return slices.ContainsFunc(conditions, func(one advice.Condition) bool {
+			return one.Name == name && (node == "" || len(one.Nodes) == 0 || slices.Contains(one.Nodes, node))
+		})
 	}
 	for _, one := range conditions {
-		f := finding{Severity: toDo, Lines: folded(one.Lines)}
+		f := finding{Severity: toDo, Lines: one.Lines}
+		if one.Alike && len(one.Nodes) > 1 {
+			f.Lines = []string{one.Lines[0], "the same holds for " + strings.Join(one.Nodes[1:], ", ")}
+		}
 		if i := raised(one.Name); i >= 0 {
 			f.Severity = alerts[i].GetSeverity()
 		}
@@ -59,51 +52,47 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 			c.Findings = append(c.Findings, f)
 		}
 	}
+	left := map[string][]*vaultpb.Alert{} // by condition
 	for _, a := range alerts {
 		switch name := a.GetName(); {
 		case name == "no-node-serves":
-			if c.GetLeaderless() == "" && !holds("node-sealed") && !holds("master-missing") {
+			if c.GetLeaderless() == "" && !holds("node-sealed", "") && !holds("master-missing", "") {
 				c.Outage = a.GetWhat()
 			}
-		case !c.tells(name) && !holds(cmp.Or(conditionOf[name], name)):
-			c.addAlert(a)
+		case a.GetEvent() != nil:
+			c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a, Event: advice.EventOf(a)})
+		case !c.tells(name) && !holds(cmp.Or(conditionOf[name], name), a.GetNode()):
+			if left[name] = append(left[name], a); len(left[name]) == 1 {
+				c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a})
+			}
 		}
+	}
+	for i, f := range c.Findings {
+		c.Findings[i].Lines = slices.Concat(f.Lines, alertLines(left[f.Alert.GetName()]))
 	}
 	for _, line := range advice.Notices(c.StatusReply) {
 		c.Findings = append(c.Findings, finding{Severity: notice, Lines: []string{line}})
 	}
-	c.NoBackup = c.Backup == "" && (raised("backup-never") >= 0 || holds("backup-old"))
+	c.NoBackup = c.Backup == "" && (raised("backup-never") >= 0 || holds("backup-old", ""))
 }
 
-var nodeNamed = regexp.MustCompile(`\bnode ([\w.-]+)`)
-
-// folded says once what a condition says alike of each of its nodes.
-func folded(lines []string) []string {
-	var others []string
-	for _, line := range lines[1:] {
-		first, this := nodeNamed.FindStringSubmatch(lines[0]), nodeNamed.FindStringSubmatch(line)
-		if first == nil || this == nil || strings.ReplaceAll(line, this[0], first[0]) != lines[0] {
-			return lines
+// alertLines lists what the nodes report about one condition, without repeating a report.
+func alertLines(alerts []*vaultpb.Alert) (lines []string) {
+	nodes := map[string][]string{}
+	for _, a := range alerts {
+		if nodes[a.GetWhat()] == nil {
+			lines = append(lines, a.GetWhat())
 		}
-		others = append(others, this[1])
+		nodes[a.GetWhat()] = append(nodes[a.GetWhat()], a.GetNode())
 	}
-	if len(others) == 0 {
-		return lines
+	for i, line := range lines {
+		if on := nodes[line]; len(on) > 1 {
+			lines[i] = "nodes " + strings.Join(on, ", ") + ": " + line
+		} else if on[0] != "" {
+			lines[i] = "node " + on[0] + ": " + line
+		}
 	}
-	return []string{lines[0], "the same holds for " + strings.Join(others, ", ")}
-}
-
-// addAlert joins an alert to the same one of other nodes.
-func (c *clusterView) addAlert(a *vaultpb.Alert) {
-	i := slices.IndexFunc(c.Findings, func(f finding) bool {
-		return a.GetEvent() == nil && f.Alert.GetName() == a.GetName() && f.Alert.GetWhat() == a.GetWhat()
-	})
-	if i < 0 {
-		i, c.Findings = len(c.Findings), append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a})
-	}
-	if a.GetNode() != "" {
-		c.Findings[i].nodes = append(c.Findings[i].nodes, a.GetNode())
-	}
+	return lines
 }
 
 // tells reports whether another part of the page says all that a condition or an alert does.
