@@ -53,6 +53,17 @@ var (
 	ErrClassical = errors.New("cluster: feature level 3 requires a hybrid post-quantum TLS key exchange, such as X25519MLKEM768")
 )
 
+// UnreachableError is ErrUnreachable for a member to which there is no connection. Nothing was sent.
+type UnreachableError struct {
+	Node NodeID
+	Err  error
+}
+
+func (e *UnreachableError) Error() string {
+	return fmt.Sprintf("%v: %s: %v", ErrUnreachable, e.Node, e.Err)
+}
+func (e *UnreachableError) Unwrap() []error { return []error{ErrUnreachable, e.Err} }
+
 // RemoteError is what a handler on another node (or on this one, called by name) returned.
 type RemoteError struct{ Message string }
 

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -51,7 +50,7 @@ func (p *pool) get(ctx context.Context, to raft.Server) (*grpc.ClientConn, error
 		return nil, err
 	}
 	if err := l.connected(ctx, p.within()); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, nodeOf(to.ID), err)
+		return nil, &UnreachableError{nodeOf(to.ID), err}
 	}
 	return l.conn, nil
 }
@@ -82,7 +81,7 @@ func (p *pool) link(to raft.Server) (*link, error) {
 		return conn, err
 	}, MaxMessageBytes+frameSlack)...)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, id, err)
+		return nil, &UnreachableError{id, err}
 	}
 	p.links[id] = l
 	return l, nil

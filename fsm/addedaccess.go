@@ -9,7 +9,8 @@ func (s *State) AddsAccess(e Event) bool {
 	case ActionGrant, "grant.review":
 		g := s.Access().Grant(e.SubjectID)
 		if e.To == "removed" {
-			return g == nil && strings.HasPrefix(e.Detail, "deny ")
+			rule := e.Fields()
+			return g == nil && len(rule) > 0 && rule[0].Name == "deny"
 		}
 		return e.Action == ActionGrant && g != nil && !g.Deny
 	case "group.change":
@@ -26,7 +27,7 @@ func (s *State) AddsAccess(e Event) bool {
 	case resetFactor:
 		return true
 	case "key.create", "key.rotate", ActionCreateObject, ActionRekeyObject: // only the cluster knows the new material
-		return strings.Contains(e.Detail, "users=")
+		return e.Fields().Has("users")
 	case ActionActivate: // unless it is part of a creation
 		k := s.KeyRecordByID(KeyID(e.SubjectID))
 		return !k.lacks(e.Version) && e.Version > 0 && k.Versions[e.Version-1].CreatedAt != e.Time

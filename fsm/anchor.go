@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strconv"
-	"strings"
 )
 
 // Anchor is how far a node's usage log had come, by the node's own word. A log that lacks this head was cut off or rewritten.
@@ -63,7 +62,7 @@ type AnchorUsage struct {
 
 // What an anchor's event has beside the numbers.
 const (
-	anchorHead   = "head="
+	anchorHead   = "head"
 	anchorBroken = "the node's usage log lacks records that were anchored before: its end was cut off or rewritten"
 )
 
@@ -83,7 +82,7 @@ func (c AnchorUsage) apply(x *execution) error {
 		n, _ := x.state.Node(h.Node)
 		e := Event{
 			Subject: nodeSubject(n.ID), SubjectID: Fingerprint(sha256.Sum256(n.IdentityKey)).String(),
-			From: fmt.Sprint(n.Anchor.Next), To: fmt.Sprint(h.Next), Detail: anchorHead + hex.EncodeToString(h.Hash[:]),
+			From: fmt.Sprint(n.Anchor.Next), To: fmt.Sprint(h.Next), Detail: anchorHead + "=" + hex.EncodeToString(h.Hash[:]),
 		}
 		n.Anchor.Next, n.Anchor.Hash, n.Anchor.Index = h.Next, h.Hash, x.index
 		if h.Broken {
@@ -98,11 +97,10 @@ func (c AnchorUsage) apply(x *execution) error {
 // AnchoredHead is the head that an event anchors, without its signature. The event's SubjectID tells apart machines that had the same name.
 func (e Event) AnchoredHead() (h UsageHead, ok bool) {
 	node, isNode := cutNode(e.Subject)
-	text, named := strings.CutPrefix(e.Detail, anchorHead)
-	if !isNode || !named || e.Action != ActionOf(AnchorUsage{}) {
+	if !isNode || e.Action != ActionOf(AnchorUsage{}) {
 		return h, false
 	}
-	hash, badHash := hex.DecodeString(text)
+	hash, badHash := hex.DecodeString(e.Fields().Get(anchorHead))
 	next, badNumber := strconv.ParseUint(e.To, 10, 64)
 	if badHash != nil || badNumber != nil || len(hash) != len(h.Hash) || next == 0 {
 		return h, false

@@ -91,7 +91,7 @@ func (c SignAppointment) apply(x *execution) error {
 	if done, ok := x.state.Ceremonies().Get(c.Ceremony); ok && done.Purpose == PurposeAppointment && done.Phase == PhaseDone {
 		if made, _ := x.state.Certificate(done.Appointment.Certificate.Credential); made.RevokedAt != 0 {
 			return refuse(CodeCeremony, "the certificate issued to %s has since been revoked: "+
-				"the new administrator must create another request (conclave pki request)", done.Appointment.Certificate.Name)
+				"the new administrator must create another request (conclave client-cert request)", done.Appointment.Certificate.Name)
 		}
 		x.result.Ceremony = done.ID // who comes late, or lost the answer, reads the certificate
 		return nil

@@ -286,7 +286,7 @@ func (c RequireApproval) apply(x *execution) error {
 	}
 	rules := slices.DeleteFunc(slices.Clone(x.state.cluster.Approvals), func(a Approval) bool { return a.Operation == rule.Operation })
 	if rule.Quorum == 0 && len(rules) == len(x.state.cluster.Approvals) {
-		return refuse(CodeNotFound, "the cluster has no rule of its own for %s; see conclave approval list", rule.Operation)
+		return refuse(CodeNotFound, "the cluster has no rule of its own for %s; see conclave request rules", rule.Operation)
 	}
 	if rule.lower(was) {
 		if x.alone {

@@ -134,18 +134,17 @@ const certifiedKey = " key="
 // checkpoints, also when the node is gone and another has its name.
 func (e Event) CertifiedKey() (node NodeID, key []byte, ok bool) {
 	node, ok = cutNode(e.Subject)
-	_, text, named := strings.Cut(e.Detail, certifiedKey)
-	if !ok || !named || e.Action != ActionOf(CertifyNode{}) && e.Action != ActionMigrate {
+	if !ok || e.Action != ActionOf(CertifyNode{}) && e.Action != ActionMigrate {
 		return "", nil, false
 	}
-	key, err := base64.StdEncoding.DecodeString(text)
-	return node, key, err == nil
+	key, err := base64.StdEncoding.DecodeString(e.Fields().Get("key"))
+	return node, key, err == nil && len(key) > 0
 }
 
 // StolenNode is the node that an event says was removed because somebody else may have its machine, and with it its keys.
 func (e Event) StolenNode() (NodeID, bool) {
 	node, ok := cutNode(e.Subject)
-	return node, ok && e.Action == ActionOf(RemoveNode{}) && e.Detail == stolen
+	return node, ok && e.Action == ActionOf(RemoveNode{}) && e.Fields().Has(stolen)
 }
 
 // enrolled: a member that the custodians have put into the roster in force; before there is one, any.

@@ -181,7 +181,7 @@ func (c RecordCertificate) checkHolder(x *execution) error {
 	}
 	if c.Certificate.Role != RoleAdministrator && x.entry.Actor == id && (renewed >= MaxRenewals || revoked >= 2*MaxRenewals) { // revoked ones count apart, so a holder who has revoked a thief's copies can still renew
 		return refuse(CodeLimit, "%d valid certificates and %d revoked, unexpired ones derive from the one that an administrator issued to %s "+
-			"as %s, and the limit is %d: ask an administrator to issue a new one (conclave pki issue), which resets the count",
+			"as %s, and the limit is %d: ask an administrator to issue a new one (conclave client-cert issue), which resets the count",
 			renewed, revoked, c.Certificate.Name, with.origin(), MaxRenewals)
 	}
 	return nil
@@ -372,7 +372,8 @@ func (x *execution) keepAdministrator(revoked []Certificate) error {
 		}
 	}
 	if lost >= 0 {
-		return refuse(CodeDenied, "this would leave no valid administrator: issue another certificate first (conclave pki issue)")
+		return refuse(CodeDenied, "this would leave no valid administrator: "+
+			"issue another certificate first (conclave client-cert issue)")
 	}
 	return nil
 }

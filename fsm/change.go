@@ -155,6 +155,9 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		}
 		to, _ := targetOf(c, v)
 		k.Versions[i] = c.revived(x, &k, changed(v, c, to, x.index, x.state.now))
+		if c.meaning() == ActionDeactivate && x.state.FeatureLevel() >= deactivationMarkLevel {
+			k.Versions[i].DeactivatedByCommand = true
+		}
 		protection := c.settleProtection(x, &k, &k.Versions[i])
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.Primary = v.Version
@@ -407,7 +410,7 @@ func (k Key) suspendedLast(suspended []Version) []Version {
 // misfit names the state that is in the way, and what to do.
 func misfit(k Key, c ChangeKey, v KeyVersion) error {
 	if v.State == StateDestroyScheduled && v.Before == StateCompromised && c.meaning() == ActionCompromise {
-		return refuse(CodeState, "key %s version %d is %s, and its compromise is already recorded: see its dates (conclave key get)",
+		return refuse(CodeState, "key %s version %d is %s, and its compromise is already recorded: see its dates (conclave key show)",
 			k.Name, v.Version, v.State)
 	}
 	if c.Action == ActionSuspend && v.Suspended().Index != 0 {
@@ -434,6 +437,6 @@ func advice(action Action, from KeyState) string {
 	case from == StateDestroying || from == StateDestroyed || from == StateDestroyedCompromised:
 		return "a destruction cannot be undone"
 	default:
-		return "see the states of its versions (conclave key get)"
+		return "see the states of its versions (conclave key show)"
 	}
 }

@@ -294,7 +294,7 @@ func (c DeleteClass) apply(x *execution) error {
 	}
 	if n := len(x.state.Access().naming(func(g *Grant) bool { return g.Scope == ScopeOfClass(c.Name) })); n > 0 {
 		return refuse(CodeConflict, "%d grants name class %s, and would apply to a later class with that name: "+
-			"remove them first (conclave grants list --path class:%[2]s)", n, c.Name)
+			"remove them first (conclave grant list --path class:%[2]s)", n, c.Name)
 	}
 	if err := x.demand(class.Name, x.deed.Action); err != nil {
 		return err

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,26 +107,4 @@ func editsDetail(all []Edit) (detail string) {
 		detail += one
 	}
 	return detail
-}
-
-// detailWord matches up to a space that is not in quotes, be they those of an edit or those of Quoted.
-var detailWord = regexp.MustCompile(`(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^ ])+`)
-
-// ReadEdits splits the detail of a key's update into its edits and its other words, such as "labels" or "rotate_every=48h0m0s".
-func ReadEdits(detail string) (edits []Edit, others []string) {
-	for _, word := range detailWord.FindAllString(detail, -1) {
-		name, quoted, _ := strings.Cut(word, "=")
-		value, err := strconv.Unquote(quoted)
-		switch last := len(edits) - 1; {
-		case err == nil && name == "changed":
-			edits = append(edits, Edit{Field: value})
-		case err == nil && name == "was" && last >= 0:
-			edits[last].Was = &value
-		case err == nil && name == "now" && last >= 0:
-			edits[last].Now = &value
-		default:
-			others = append(others, word)
-		}
-	}
-	return edits, others
 }

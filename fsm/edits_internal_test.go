@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -13,13 +12,13 @@ func FuzzEditsRoundTrip(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		ReadEdits(text)
+		ReadDetail(text).Edits()
 		if validText("it", text, MaxLabel) != nil {
 			return
 		}
 		want := []Edit{{Field: "label " + text, Was: &text}, {Field: "purpose", Was: &text, Now: &text}}
-		got, others := ReadEdits("users=" + Quoted(text) + editsDetail(want))
-		if !reflect.DeepEqual(got, want) || !slices.Equal(others, []string{"users=" + Quoted(text)}) {
+		got, others := ReadDetail("users=" + Quoted(text) + editsDetail(want)).Edits()
+		if !reflect.DeepEqual(got, want) || others.String() != "users="+Quoted(text) {
 			t.Errorf("%s is read as %v and %q", editsDetail(want), got, others)
 		}
 	})
@@ -30,8 +29,8 @@ func TestEditsThatDoNotFitAreCounted(t *testing.T) {
 	for i := range MaxLabels {
 		k.Labels = append(k.Labels, Label{Name: fmt.Sprint("l", i), Value: strings.Repeat("é", MaxValue/2)})
 	}
-	edits, others := ReadEdits(editsDetail(editsBetween(&Key{}, &k)))
-	if len(edits) != 3 || !strings.HasSuffix(*edits[0].Now, "é…") || !slices.Equal(others, []string{"unlisted=61"}) {
+	edits, others := ReadDetail(editsDetail(editsBetween(&Key{}, &k))).Edits()
+	if len(edits) != 3 || !strings.HasSuffix(*edits[0].Now, "é…") || others.String() != "unlisted=61" {
 		t.Errorf("%d edits and %q", len(edits), others)
 	}
 }

@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// periodEnded is the reason of a version that a date has deactivated. It is the only mark of that in the stored state.
+// periodEnded is the reason of a version that a date has deactivated. A user can give the same reason.
 const periodEnded = "end of the period"
+
+// deactivationMarkLevel introduced KeyVersion.DeactivatedByCommand.
+const deactivationMarkLevel = 4
 
 // Loss is a date on which a key version loses a use.
 type Loss struct {
@@ -106,7 +109,7 @@ func (k *Key) pastLosses(class *Class) (all []Loss) {
 		if v.processingEnded() { // that has overwritten ChangedAt, so the time of the deactivation is inferred
 			deactivated = v.Dates.ProcessingEndedAt.Add(min(0, class.OriginatorPeriod-class.RecipientPeriod))
 		}
-		if v.Reason == periodEnded {
+		if !v.DeactivatedByCommand && v.Reason == periodEnded {
 			add(DueDeactivate, deactivated)
 		}
 		if v.processingEnded() {

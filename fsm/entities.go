@@ -331,6 +331,8 @@ type KeyVersion struct {
 	Held *HeldDestruction `cbor:"26,keyasint,omitempty" level:"4"`
 	// InUseOverridden: the destruction was ordered with ChangeKey.OverrideInUse, so nothing holds it.
 	InUseOverridden bool `cbor:"27,keyasint,omitempty" level:"4"`
+	// DeactivatedByCommand reports that a command deactivated the version, and not a date. Before level 4, only Reason suggests which.
+	DeactivatedByCommand bool `cbor:"28,keyasint,omitempty" level:"4"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

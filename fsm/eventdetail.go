@@ -2,44 +2,166 @@ package fsm
 
 import (
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
-// A restore needs some facts that only the text of an event has. These texts are hashed into the log, so they never change.
+// Some facts exist only in the text of an event's detail. These texts are hashed into the log, so they never change. This file has
+// their only reader.
 
-// setting returns the value of name=value in a detail whose values have no spaces, or "".
-func (e Event) setting(name string) string {
-	_, rest, _ := strings.Cut(" "+e.Detail, " "+name+"=")
-	value, _, _ := strings.Cut(rest, " ")
-	return value
+// Field is one word of a detail: name=value, or a name alone.
+type Field struct {
+	Name  string
+	Items []string // the value without its quotes, split at the commas outside them; empty for a name alone
+	Text  string   // the word as the log has it
+}
+
+// Value returns the whole value without its quotes.
+func (f Field) Value() string { return strings.Join(f.Items, ",") }
+
+// Fields are the words of a detail in their order. A name may occur several times.
+type Fields []Field
+
+// ReadDetail splits a detail into its fields. Text in the quotes of Go or of Quoted is never taken for a field.
+func ReadDetail(detail string) Fields { return readFields(detail, unquotePrefix) }
+
+// Fields reads the event's detail.
+func (e Event) Fields() Fields {
+	if strings.HasPrefix(e.Subject, WalletSubject("")) {
+		return e.walletFields()
+	}
+	return ReadDetail(e.Detail)
+}
+
+// walletFields reads an event of a wallet's history. Its values are never quoted, so a quote in a withdrawal id is part of the id.
+func (e Event) walletFields() Fields {
+	return readFields(e.Detail, func(text string) (string, int) { return text[:1], 1 })
+}
+
+// readFields calls next for everything but a separator. next returns the meaning and the length of the beginning of a text.
+func readFields(text string, next func(string) (string, int)) (all Fields) {
+	var part []byte
+	for text = strings.TrimLeft(text, " "); text != ""; text = strings.TrimLeft(text, " ") {
+		var parts []string // the name, and then the items
+		end := 0
+		for end < len(text) && text[end] != ' ' {
+			if (text[end] == '=' && parts == nil) || (text[end] == ',' && parts != nil) {
+				parts, part, end = append(parts, string(part)), part[:0], end+1
+				continue
+			}
+			meaning, length := next(text[end:])
+			part, end = append(part, meaning...), end+length
+		}
+		parts, part = append(parts, string(part)), part[:0]
+		all, text = append(all, Field{Name: parts[0], Items: parts[1:], Text: text[:end]}), text[end:]
+	}
+	return all
+}
+
+// unquotePrefix reads a quotation, an escaped apostrophe or one byte. A quote that is never closed stands for itself.
+func unquotePrefix(text string) (meaning string, length int) {
+	switch {
+	case text[0] == '"':
+		if quoted, err := strconv.QuotedPrefix(text); err == nil {
+			return must(strconv.Unquote(quoted)), len(quoted)
+		}
+	case text[0] == '\'':
+		if inside, _, closed := strings.Cut(text[1:], "'"); closed {
+			return inside, len(inside) + 2
+		}
+	case strings.HasPrefix(text, `\'`):
+		return "'", 2
+	}
+	return text[:1], 1
+}
+
+// Find returns the first field with the given name, or the zero Field.
+func (fs Fields) Find(name string) Field {
+	if i := slices.IndexFunc(fs, func(f Field) bool { return f.Name == name }); i >= 0 {
+		return fs[i]
+	}
+	return Field{}
+}
+
+// Has reports whether a field has the given name.
+func (fs Fields) Has(name string) bool { return fs.Find(name).Text != "" }
+
+// Get returns the value of the first field with the given name, or "".
+func (fs Fields) Get(name string) string { return fs.Find(name).Value() }
+
+// Time returns the value of a field that holds a time.
+func (fs Fields) Time(name string) (Time, error) {
+	t, err := time.Parse(time.RFC3339, fs.Get(name))
+	return TimeOf(t), err
+}
+
+// Without returns a copy that lacks the fields with the given name.
+func (fs Fields) Without(name string) Fields {
+	return slices.DeleteFunc(slices.Clone(fs), func(f Field) bool { return f.Name == name })
+}
+
+// String returns the fields as the log has them.
+func (fs Fields) String() string {
+	words := make([]string, len(fs))
+	for i, f := range fs {
+		words[i] = f.Text
+	}
+	return strings.Join(words, " ")
+}
+
+// Edits separates the edits of a key's update from its other fields, such as "labels" or "rotate_every=48h0m0s".
+func (fs Fields) Edits() (edits []Edit, others Fields) {
+	for _, f := range fs {
+		switch last := len(edits) - 1; {
+		case f.Name == "changed":
+			edits = append(edits, Edit{Field: f.Value()})
+		case f.Name == "was" && last >= 0:
+			edits[last].Was = new(f.Value())
+		case f.Name == "now" && last >= 0:
+			edits[last].Now = new(f.Value())
+		default:
+			others = append(others, f)
+		}
+	}
+	return edits, others
+}
+
+// firstAt names the field that a restore adds to an event which it repeats.
+const firstAt = "first_at"
+
+// heldBy reports whether the event of a certificate names the given identity as the holder.
+func (e Event) heldBy(who Actor) bool {
+	fields := e.Fields()
+	return fields.Has("name") && fields.Get("role") == string(who.Role()) && fields.Get("name") == who.Name()
 }
 
 // mount returns the settings that the event of a SetMount records.
 func (e Event) mount() Mount {
-	path := strings.TrimPrefix(e.Subject, "mount/")
+	path, fields := strings.TrimPrefix(e.Subject, "mount/"), e.Fields()
 	return Mount{
 		Path: path, Folder: strings.TrimPrefix(strings.TrimSuffix("/"+path, "/transit"), "/"),
-		Disabled: e.setting("disabled") == "true", NoUpsert: e.setting("disable_upsert") == "true",
-		Options: []Label{{MountClass, e.setting(MountClass)}, {MountExportable, e.setting(MountExportable)}},
+		Disabled: fields.Get("disabled") == "true", NoUpsert: fields.Get("disable_upsert") == "true",
+		Options: []Label{{MountClass, fields.Get(MountClass)}, {MountExportable, fields.Get(MountExportable)}},
 	}
 }
 
 // onlyTightens reports whether the text shows that a command which can also give access gave none.
 func (e Event) onlyTightens() bool {
-	switch e.Action {
+	switch fields := e.Fields(); e.Action {
 	case "key.set-rules":
-		return e.Detail == "change=tighter"
+		return len(fields) == 1 && fields.Get("change") == "tighter"
 	case "key.update":
-		return e.Detail == "never_exportable"
+		return len(fields) == 1 && fields.Has("never_exportable")
 	case "key.budget":
 		return e.From == UseLimit{}.String()
 	case "key.mount":
 		return e.mount().Disabled
 	case "key.kmip-folder":
-		return e.setting("unique_names") == "true"
+		return fields.Get("unique_names") == "true"
 	case ActionSetNetworks:
-		before := strings.Split(e.setting("before"), ",")
-		return !slices.ContainsFunc(strings.Split(e.setting("tang"), ","), func(n string) bool { return !slices.Contains(before, n) })
+		before := fields.Find("before").Items
+		return !slices.ContainsFunc(fields.Find("tang").Items, func(n string) bool { return !slices.Contains(before, n) })
 	}
 	return false
 }

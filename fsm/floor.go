@@ -107,7 +107,7 @@ func (e Event) RaisedFloor() (leaf uint64, epoch uint32) {
 	if e.Action != ActionOf(RaiseFloor{}) {
 		return 0, 0
 	}
-	if _, err := fmt.Sscanf(e.To+" "+e.Detail, "%d epoch=%d", &leaf, &epoch); err != nil {
+	if _, err := fmt.Sscan(e.To+" "+e.Fields().Get("epoch"), &leaf, &epoch); err != nil {
 		return 0, 0
 	}
 	return leaf, epoch

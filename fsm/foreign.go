@@ -152,14 +152,15 @@ func (c TrustAuthority) apply(x *execution) error {
 		return err
 	}
 	if x.alone {
-		return refuse(CodeConflict, "a rule also gives rights, and a restore repeats only what takes rights away: set it again (conclave pki trust)")
+		return refuse(CodeConflict, "a rule also gives rights, and a restore repeats only what takes rights away: "+
+			"set it again (conclave client-cert trust)")
 	}
 	if err := ValidReason(c.Reason); err != nil {
 		return err
 	}
 	before := x.state.Foreign().Authority(a.Name)
 	if n := x.state.foreign.Len(); before == nil && n >= MaxForeignAuthorities {
-		return refuse(CodeLimit, "%d external CAs are trusted, which is the limit: remove one (conclave pki distrust)", n)
+		return refuse(CodeLimit, "%d external CAs are trusted, which is the limit: remove one (conclave client-cert distrust)", n)
 	}
 	name := ActorOf(x.state.cluster.ID, RoleForeign, a.Name)
 	had, known := x.state.identities.Get(name)
@@ -240,7 +241,7 @@ func (c TrustAuthority) replay(r *restore) Taken {
 func (a *ForeignAuthority) Stands() error {
 	if a.Outdated {
 		return refuse(CodeDenied, "%s was changed after the backup from which the cluster was restored: "+
-			"an administrator must set it again (conclave pki trust, or conclave provider add)", a.Name)
+			"an administrator must set it again (conclave client-cert trust, or conclave provider add)", a.Name)
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func (c ChangeGrants) check(x *execution) error {
 		g := x.state.Access().Grant(r.ID())
 		switch {
 		case g == nil || seen[r.ID()]:
-			return refuse(CodeNotFound, "there is no grant %s; see conclave grants list", r.ID())
+			return refuse(CodeNotFound, "there is no grant %s; see conclave grant list", r.ID())
 		case g.Deny && g.byAdministrator() && !administrator:
 			return refuse(CodeDenied, "deny %s was created by an administrator, so only an administrator can remove it", r.ID())
 		}
@@ -160,7 +160,7 @@ func (c ChangeGrants) check(x *execution) error {
 		limit -= MaxGrants / 5
 	}
 	if n := x.state.grants.Len(); len(c.Add) > len(c.Remove) && n+len(c.Add)-len(c.Remove) > limit {
-		return refuse(CodeLimit, "there are %d grants, and the limit is %d: use groups, and remove unused grants (conclave grants list "+
+		return refuse(CodeLimit, "there are %d grants, and the limit is %d: use groups, and remove unused grants (conclave grant list "+
 			"--unused 90d)", n, limit)
 	}
 	return ValidReason(c.Reason)
@@ -179,7 +179,8 @@ func (g Grant) check(x *execution) error {
 	case g.ReviewAfter != 0 && (g.ReviewAfter < MinPeriod || g.ReviewAfter > MaxPeriod):
 		return invalid("the review interval of a grant must be %s to 100 years, not %s", MinPeriod, g.ReviewAfter)
 	case g.Who.role() == RoleCustodian || g.Who.role() == RoleNode || g.Who == groupWho(CustodiansGroup):
-		return invalid("custodians hold shares and approve, but cannot use keys: issue a certificate to the same person (conclave pki issue)")
+		return invalid("custodians hold shares and approve, but cannot use keys: " +
+			"issue a certificate to the same person (conclave client-cert issue)")
 	case KeyName(g.Scope + "/").Own():
 		return invalid("keys under %s are internal to the cluster, and only its nodes can use and change them", OwnKeys)
 	case g.Reach != "" && (!g.Deny || !g.Reach.Contains(g.Scope)):
@@ -194,7 +195,7 @@ func (g Grant) check(x *execution) error {
 		for d := range Deeds() {
 			if d.Has(Governs) && g.Names(d) {
 				return refuse(CodeDenied, "an administrator cannot be denied %s, so that the last one cannot be locked out: "+
-					"name other actions, or revoke the role (conclave pki revoke)", d.Action)
+					"name other actions, or revoke the role (conclave client-cert revoke)", d.Action)
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func (w Who) known(s *State) error {
 	case w.Authority() != "":
 		a := s.Foreign().Authority(w.Authority())
 		if a == nil {
-			return refuse(CodeNotFound, "no external CA or provider %q is trusted; see conclave pki trusted", w.Authority())
+			return refuse(CodeNotFound, "no external CA or provider %q is trusted; see conclave client-cert trusted", w.Authority())
 		}
 		if a.Provider == nil && !w.plain() {
 			return invalid("%q cannot be a client of an external CA: its names have only letters, digits and ._-@:+/|", clip(string(w)))
@@ -97,7 +97,8 @@ func (w Who) known(s *State) error {
 			return refuse(CodeNotFound, "the roster has no custodian %s", actor.Name())
 		}
 	case !has:
-		return refuse(CodeNotFound, "there is no %s %s: issue a certificate or a token first (conclave pki issue, conclave token create)", actor.Role(), actor.Name())
+		return refuse(CodeNotFound, "there is no %s %s: "+
+			"issue a certificate or a token first (conclave client-cert issue, conclave token create)", actor.Role(), actor.Name())
 	}
 	return nil
 }
@@ -288,7 +289,8 @@ func (m Member) check(x *execution) error {
 	case x.alone:
 		return nil
 	case m.Origin != "" && !slices.Contains(x.state.Access().Origins(who), m.Origin):
-		return refuse(CodeNotFound, "%s has no valid certificate that was issued as %s; see conclave pki list", who, clip(m.Origin))
+		return refuse(CodeNotFound, "%s has no valid certificate that was issued as %s; "+
+			"see conclave client-cert list", who, clip(m.Origin))
 	}
 	return who.known(x.state)
 }

@@ -203,6 +203,7 @@ func (c ChangeKey) revived(x *execution, k *Key, v KeyVersion) KeyVersion {
 	if c.Action != ActionCancelDestroy || k.Object == nil || v.State != StateDeactivated || x.state.FeatureLevel() < objectRepairLevel {
 		return v
 	}
+	v.DeactivatedByCommand = false
 	if v.State, v.Reason = StateActive, ""; v.Suspension != nil {
 		v.State, v.Reason = StateSuspended, v.Suspension.Reason
 	}

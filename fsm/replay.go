@@ -192,7 +192,7 @@ type effect struct {
 func (e Event) effect() effect {
 	f := effect{action: e.Action, subject: e.Subject, to: e.To, version: e.Version}
 	if e.Action.On() == "group" {
-		f.member, _, _ = strings.Cut(e.Detail, " first_at=")
+		f.member = e.Fields().Without(firstAt).String()
 	}
 	return f
 }
@@ -243,7 +243,7 @@ func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 		r.note("no file shows what was revoked with this certificate, so its holder's passkeys are " +
 			"revoked: check their tokens (conclave token list)")
 		for _, p := range r.state.Passkeys().All() {
-			if who := p.Holder.Who.Actor(r.state.cluster.ID); strings.HasPrefix(e.Detail+" ", holderDetail(who.Role(), who.Name())+" ") {
+			if e.heldBy(p.Holder.Who.Actor(r.state.cluster.ID)) {
 				r.try(RevokePasskeys{Who: p.Holder.Who, ID: p.ID(), Reason: e.Reason})
 			}
 		}

@@ -110,9 +110,9 @@ func (c DecideReview) check(x *execution) error {
 		g := x.state.Access().Grant(id)
 		switch {
 		case g == nil || slices.Contains(c.Grants[:i], id):
-			return refuse(CodeNotFound, "there is no grant %s, or it is named twice; see conclave grants list", clip(id))
+			return refuse(CodeNotFound, "there is no grant %s, or it is named twice; see conclave grant list", clip(id))
 		case g.Deny:
-			return invalid("%s is a deny, which is not reviewed: remove it with conclave grants remove", id)
+			return invalid("%s is a deny, which is not reviewed: remove it with conclave grant remove", id)
 		case !c.Revoke && g.Who.includes(x.state, me, x.entry.Credential):
 			return refuse(CodeDenied, "grant %s applies to you, so someone else must confirm it", id)
 		}

@@ -59,7 +59,8 @@ func (c CreateToken) check(role Role, life time.Duration) error {
 	case t.TTL < minTokenTTL || t.TTL > life:
 		return invalid("a token's ttl must be at least a minute, and at most its max-ttl; they are %s and %s", t.TTL, life)
 	case role == RoleAdministrator && life > MaxAdministratorToken:
-		return invalid("an administrator's token may last at most 24 hours; for longer, issue a certificate: conclave pki issue")
+		return invalid("an administrator's token may last at most 24 hours; " +
+			"for longer, issue a certificate: conclave client-cert issue")
 	case len(t.Keys) > 0 && role != RoleUser:
 		return invalid("only a user's token can be limited to keys")
 	case len(t.Networks) > maxTokenTerms || len(t.Keys) > maxTokenTerms:

@@ -1,7 +1,5 @@
 package fsm
 
-import "strings"
-
 // Urgency says how soon a change must reach the increment of a scheduled backup. It is not part of the replicated state.
 type Urgency uint8
 
@@ -44,7 +42,7 @@ func (a Action) Urgency() Urgency { return urgencies[a] }
 // Urgency is that of the event's action, except that a holder's renewal of their own client certificate is routine. That event
 // is frozen, and names the holder only in its detail.
 func (e Event) Urgency() Urgency {
-	if e.Action == "certificate.issue" && strings.HasPrefix(e.Detail, "role="+string(e.Actor.Role())+" name="+e.Actor.Name()+" ") {
+	if e.Action == "certificate.issue" && e.heldBy(e.Actor) {
 		return Routine
 	}
 	return e.Action.Urgency()

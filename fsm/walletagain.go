@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
@@ -17,9 +16,8 @@ func (e Event) SignedByWallet() bool {
 
 // SignedAt is when that was: before the event's time, if a restore has counted the signature again.
 func (e Event) SignedAt() Time {
-	_, text, _ := strings.Cut(e.Detail, " first_at=")
-	if first, err := time.Parse(time.RFC3339, text); err == nil {
-		return TimeOf(first)
+	if first, err := e.Fields().Time(firstAt); err == nil {
+		return first
 	}
 	return e.Time
 }
@@ -68,7 +66,7 @@ func distinctSignatures(events []Event) (all []Event) {
 			continue
 		}
 		e.Time = e.SignedAt()
-		e.Detail, _, _ = strings.Cut(e.Detail, " first_at=")
+		e.Detail = e.Fields().Without(firstAt).String()
 		if id := e.SubjectID + stamp(e.Time) + e.Detail; !seen[id] {
 			seen[id], all = true, append(all, e)
 		}

@@ -179,9 +179,9 @@ type SignedCoin struct{ Amount, Path, Name string }
 // ReadSigned takes apart an event whose subject is a WalletSubject.
 func ReadSigned(e Event) SignedTransaction {
 	t, fields := SignedTransaction{}, map[string]string{}
-	for field := range strings.FieldsSeq(e.Detail) {
-		name, value, _ := strings.Cut(field, "=")
-		switch parts, last := strings.Split(value, ","), len(t.Payments)-1; {
+	for _, field := range e.walletFields() {
+		name, value := field.Name, field.Value()
+		switch parts, last := field.Items, len(t.Payments)-1; {
 		case len(parts) == 3 && name == "in":
 			t.Inputs = append(t.Inputs, SignedCoin{parts[0], parts[1], parts[2]})
 		case len(parts) == 3 && name == "change":

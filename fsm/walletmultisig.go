@@ -1,7 +1,5 @@
 package fsm
 
-import "strings"
-
 // descriptorFixed follows the change in the event of the rules that give a wallet its descriptor. The first address follows.
 const descriptorFixed = " descriptor=fixed address="
 
@@ -45,5 +43,5 @@ func (c SetWalletRules) fixDescriptor(x *execution, was, next *Wallet) (detail s
 }
 
 func (e Event) fixesDescriptor() bool {
-	return e.Action == ActionOf(SetWalletRules{}) && strings.Contains(e.Detail, descriptorFixed)
+	return e.Action == ActionOf(SetWalletRules{}) && e.Fields().Has("descriptor")
 }

@@ -59,7 +59,7 @@ var layers = map[string][]string{
 var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
 	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
-	"vault/spelling", "cluster/descriptors",
+	"cluster/descriptors",
 	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits",
 }
 

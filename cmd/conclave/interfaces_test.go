@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // unreleasedList has what was added since the newest release. testdata/README.md explains the lists.
@@ -28,6 +27,16 @@ const unreleasedList = "testdata/interfaces/unreleased.txt"
 type interfaces map[string]bool
 
 func (all interfaces) add(words ...string) { all[strings.Join(words, " ")] = true }
+
+// renamed returns a line of a release's list with the current spelling of its command.
+func renamed(line string) string {
+	for _, r := range cli.Renamings() {
+		if before, after, found := strings.Cut(line+" ", "conclave "+r.Former+" "); found {
+			return strings.TrimSuffix(before+"conclave "+r.Current+" "+after, " ")
+		}
+	}
+	return line
+}
 
 func TestInterfacesOnlyGrow(t *testing.T) {
 	root, added := cli.Root(deps()), interfaces{}
@@ -39,7 +48,7 @@ func TestInterfacesOnlyGrow(t *testing.T) {
 	all := maps.Clone(added)
 	for _, release := range releases.Upgradable() {
 		for _, line := range readList(t, "testdata/interfaces/"+release.Number+".txt") {
-			if current := spelling.Current(line); !all[current] && !acceptsFormerName(root, current) {
+			if current := renamed(line); !all[current] && !acceptsFormerName(root, current) {
 				t.Errorf("release %s has this, and it was changed or removed:\n\t%s", release.Number, line)
 			}
 			delete(added, line)

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/manual"
 	"github.com/conclave-vault/conclave/transport/transporttest"
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // answer is everything that a command line gives back.
@@ -51,7 +50,7 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 func formerCalls(t *testing.T) map[string]string {
 	t.Helper()
 	root, calls := cli.Root(deps()), map[string]string{}
-	for _, change := range spelling.Changes() {
+	for _, change := range cli.Renamings() {
 		c, rest, err := root.Find(strings.Fields(change.Current))
 		if err != nil || len(rest) > 0 {
 			t.Fatalf("there is no command %q", change.Current)
@@ -123,7 +122,6 @@ func TestGrantTellsItsSubcommandsFromUsers(t *testing.T) {
 	if got := ask(t, env, "grants remove sign a"); got.code == 0 {
 		t.Errorf("grants remove has granted: %+v", got)
 	}
-	// This refusal comes from package fsm, with the former spelling.
 	if got := ask(t, env, "grant nobody sign a"); !strings.Contains(got.stderr, "(conclave client-cert issue, ") {
 		t.Errorf("%+v", got)
 	}
@@ -139,7 +137,7 @@ func shownTexts(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (d.Name() == "testdata" || file == "cmd/e2e" || file != "." && strings.HasPrefix(d.Name(), ".")):
 			return fs.SkipDir
-		case strings.HasSuffix(file, "_test.go") || file == "CHANGELOG.md" || file == "vault/spelling/spelling.go":
+		case strings.HasSuffix(file, "_test.go") || file == "CHANGELOG.md" || file == "cmd/internal/cli/spellings.go":
 			return nil
 		case !slices.Contains(strings.Fields(".go .md .html .js .json .proto .service .sh .txt .yaml .yml"), path.Ext(file)):
 			return nil
@@ -176,7 +174,7 @@ func stringsOf(source []byte) (all []byte) {
 
 func TestNoTextUsesAFormerSpelling(t *testing.T) {
 	var former []string
-	for _, change := range spelling.Changes() {
+	for _, change := range cli.Renamings() {
 		former = append(former, "conclave "+change.Former)
 	}
 	for call := range formerCalls(t) {
@@ -190,11 +188,8 @@ func TestNoTextUsesAFormerSpelling(t *testing.T) {
 		texts[c.CommandPath()+" --help"] = strings.Join(strings.Fields(cli.Help(c, 80)), " ")
 	}
 	for where, text := range texts {
-		if path.Dir(where) == "fsm" { // its texts are stored and replayed, and respelt when they are shown
-			text = spelling.Current(text)
-		}
 		for _, found := range pattern.FindAllStringSubmatch(text, -1) {
-			t.Errorf("%s says %q; package spelling has the current spelling", where, found[2])
+			t.Errorf("%s says %q; cli.Renamings has the current spelling", where, found[2])
 		}
 	}
 }

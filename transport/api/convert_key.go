@@ -116,7 +116,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 		ChangedAt: stamp(v.ChangedAt), CompromisedAt: stamp(v.CompromisedAt), OccurredAt: stamp(v.OccurredAt), DestroyAt: stamp(v.DestroyAt),
 		MasterGeneration: v.Generation, MadeInSoftware: v.MadeInSoftware, Origin: originToPB(v), Exportable: v.Exportable, Destruction: destructionToPB(v.Destruction),
 		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
-		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden,
+		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden, DeactivatedByCommand: v.DeactivatedByCommand,
 	}, v.Dates)
 }
 

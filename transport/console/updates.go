@@ -45,21 +45,20 @@ func (m moment) Update() (u update) {
 	if !isUpdate(m.Event) {
 		return u
 	}
-	var others []string
-	u.Edits, others = fsm.ReadEdits(m.Event.GetDetail())
-	for _, word := range others {
-		name, value, _ := strings.Cut(word, "=")
-		words, known := updateWords[word]
+	var others fsm.Fields
+	u.Edits, others = fsm.ReadDetail(m.Event.GetDetail()).Edits()
+	for _, f := range others {
+		words, known := updateWords[f.Text]
 		if !known {
-			words, known = updateWords[name]
+			words, known = updateWords[f.Name]
 		}
 		covers := func(e fsm.Edit) bool {
 			return e.Field == words.field || (strings.HasSuffix(words.field, " ") && strings.HasPrefix(e.Field, words.field))
 		}
 		if !known {
-			u.Lines = append(u.Lines, plain.Text(word))
+			u.Lines = append(u.Lines, f.Text)
 		} else if !slices.ContainsFunc(u.Edits, covers) {
-			u.Lines = append(u.Lines, strings.Replace(words.says, "#", updateValue(name, value), 1))
+			u.Lines = append(u.Lines, strings.Replace(words.says, "#", fieldValue(f), 1))
 		}
 	}
 	return u
@@ -70,19 +69,35 @@ func (m moment) Detail() string {
 	if isUpdate(m.Event) || m.Event.GetAction() == string(fsm.ActionOf(fsm.CompleteBarrier{})) {
 		return ""
 	}
-	return plain.Text(m.Event.GetDetail())
+	fields := fsm.ReadDetail(m.Event.GetDetail())
+	for i, f := range fields {
+		if len(f.Items) > 0 {
+			fields[i].Text = f.Name + "=" + fieldValue(f)
+		}
+	}
+	return fields.String()
 }
 
 func isUpdate(e *vaultpb.Event) bool {
 	return e.GetAction() == string(fsm.ActionOf(fsm.UpdateKey{})) || e.GetAction() == "key.set-primary"
 }
 
-func updateValue(name, value string) string {
-	if at, err := time.Parse(time.RFC3339, value); err == nil {
-		return date(timestamppb.New(at))
+// fieldValue formats a value by its field's name, because a user's text may look like a time or an action.
+func fieldValue(f fsm.Field) string {
+	switch f.Name {
+	case "activate_at", "deactivate_at", "first_at", "before":
+		if at, err := time.Parse(time.RFC3339, f.Value()); err == nil {
+			return date(timestamppb.New(at))
+		}
+	case "rotate_every", "originator_period", "recipient_period", "certificate_life", "min_destroy_wait", "protect_in_use",
+		"decrypt_without_quorum":
+		if period, err := time.ParseDuration(f.Value()); err == nil {
+			return plain.Duration(period)
+		}
+	case "action":
+		return "“" + plain.Action(f.Value()) + "”"
+	case "owner":
+		return trustDomain.ReplaceAllString(f.Value(), "")
 	}
-	if every, err := time.ParseDuration(value); err == nil && name == "rotate_every" {
-		return plain.Duration(every)
-	}
-	return trustDomain.ReplaceAllString(value, "")
+	return strings.TrimPrefix(f.Text, f.Name+"=")
 }

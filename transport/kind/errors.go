@@ -8,8 +8,6 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // Names of metadata that clients understand. Values are short and never secret.
@@ -19,6 +17,10 @@ const (
 	MetaPending = "pending" // comma list of the nodes that a barrier still waits for
 	MetaTry     = "try"     // the command that a person should run next
 	MetaRequest = "request" // the id of the request that waits for approval
+	MetaKey     = "key"     // the key whose version refused a use
+	MetaVersion = "version" // that version
+	MetaCause   = "cause"   // of an UNAVAILABLE: an identifier, such as unreachable, no-lease or outcome-unknown
+	MetaPeer    = "peer"    // the node that could not be reached, if the cause is unreachable
 	// MetaUntil is in a BARRIER_PENDING that waits for nodes which may decrypt without a quorum: the time by which that has ended, in RFC 3339.
 	MetaUntil = "until"
 	// MetaUnknownIndex is a demanded index that the cluster has not committed.
@@ -40,14 +42,13 @@ func (e *statusError) Is(target error) bool {
 }
 
 // New makes an error of kind k, with a message for people (what and why) and metadata, which may be nil. Error() is message alone.
-// To gRPC it is a status: the code from the table, and an ErrorInfo with k and metadata. Commands that the message names get
-// their current spelling here, because the refusals of package fsm cannot change.
+// To gRPC it is a status: the code from the table, and an ErrorInfo with k and metadata.
 func New(k Kind, message string, metadata map[string]string) error {
 	info := &errdetails.ErrorInfo{Reason: string(k), Domain: Domain, Metadata: make(map[string]string, len(metadata))}
 	for name, value := range metadata {
 		info.Metadata[name] = validText(value) // protobuf refuses other text, and an error must never be lost to that
 	}
-	st := status.New(k.Code(), spelling.Current(validText(message)))
+	st := status.New(k.Code(), validText(message))
 	if detailed, err := st.WithDetails(info); err == nil {
 		return &statusError{detailed}
 	}

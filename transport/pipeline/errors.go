@@ -126,11 +126,27 @@ func (d *door) explain(err error) error {
 	}
 	for _, row := range sentinels {
 		if errors.Is(err, row.err) {
+			addFacts(meta, row.kind, err)
 			return kind.New(row.kind, err.Error(), meta)
 		}
 	}
 	d.log.Error("a call failed for a reason that callers are not shown", "err", err)
 	return d.failed()
+}
+
+// addFacts puts into the metadata what the message says in words, and nothing else.
+func addFacts(meta map[string]string, k kind.Kind, err error) {
+	if refused, is := errors.AsType[*guard.VersionError](err); is {
+		meta[kind.MetaKey], meta[kind.MetaVersion] = string(refused.Key), strconv.FormatUint(uint64(refused.Version), 10)
+	}
+	if k != kind.Unavailable {
+		return
+	}
+	if silent, is := errors.AsType[*control.UnreachableError](err); is && !errors.Is(err, control.ErrOutcomeUnknown) {
+		meta[kind.MetaCause], meta[kind.MetaPeer] = "unreachable", string(silent.Node)
+	} else if name := control.NameOf(err); name != "" {
+		meta[kind.MetaCause] = name
+	}
 }
 
 // failed is all that callers learn of a defect.

@@ -259,6 +259,22 @@ func TestAnUnknownErrorIsNotShown(t *testing.T) {
 	requireHidden(t, got, log.String(), err)
 }
 
+func TestErrorsCarryTheirFacts(t *testing.T) {
+	for err, want := range map[error]map[string]string{
+		&guard.VersionError{Err: guard.ErrKeyState, Key: "k", Version: 2}: {"key": "k", "version": "2"},
+		&control.UnreachableError{Node: "n2", Err: io.EOF}:                {"cause": "unreachable", "peer": "n2"},
+		guard.ErrNoLease:  {"cause": "no-lease"},
+		guard.ErrNotFound: {},
+	} {
+		err = fmt.Errorf("conclave pki: %w", err)
+		got := talking(io.Discard).explain(err)
+		want[kind.MetaNode] = "n7"
+		if !maps.Equal(want, kind.Metadata(got)) || got.Error() != err.Error() {
+			t.Errorf("%q became %q with %v", err, got, kind.Metadata(got))
+		}
+	}
+}
+
 func TestPendingNamesIndexAndNodes(t *testing.T) {
 	for _, wrap := range []func(error) error{
 		func(err error) error { return err },

@@ -3,7 +3,6 @@ package transit
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,8 +12,9 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// superseded is the reason for which min_encryption_version deactivates versions.
-const superseded = "superseded"
+// superseded is the documented keyword with which min_encryption_version deactivates versions. Release 0.4 wrote only its last word,
+// and recognises it by that word. A label would not do, because the caller need not have the right to update the key.
+const superseded = "min_encryption_version: superseded"
 
 // minEncryption is what min_encryption_version reads as. A value of 1 deactivates nothing, so a label keeps it.
 func minEncryption(k *vaultpb.Key) uint32 {
@@ -26,8 +26,11 @@ func minEncryption(k *vaultpb.Key) uint32 {
 
 // minEncryptionWasSet tells a value that a client wrote from one that follows from a class's dates or an officer's command.
 func minEncryptionWasSet(k *vaultpb.Key) bool {
-	return labelled(k, firstVersionLabel) ||
-		slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return strings.HasSuffix(v.GetReason(), superseded) })
+	return labelled(k, firstVersionLabel) || slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
+		// Release 0.4 may have deactivated any version that lacks the mark of feature level 4.
+		mayBeOlder := ended(v) && v.GetCompromisedAt() == nil && !v.GetDeactivatedByCommand()
+		return v.GetReason() == superseded || (mayBeOlder && v.GetReason() == "superseded")
+	})
 }
 
 // rotationPeriod is how often the key really rotates, by its own setting or by its class; 0: on no date.

@@ -5057,10 +5057,11 @@ type KeyVersion struct {
 	MadeBy            string `protobuf:"bytes,75,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	SignaturesRefused bool   `protobuf:"varint,76,opt,name=signatures_refused,json=signaturesRefused,proto3" json:"signatures_refused,omitempty"` // see ChangeKeyRequest
 	// Why the destruction has lost its date and waits for an officer: asked, used, handed-out or unrecorded. Empty: the class has not held it.
-	DestructionHeldFor string `protobuf:"bytes,80,opt,name=destruction_held_for,json=destructionHeldFor,proto3" json:"destruction_held_for,omitempty"`
-	InUseOverridden    bool   `protobuf:"varint,81,opt,name=in_use_overridden,json=inUseOverridden,proto3" json:"in_use_overridden,omitempty"` // the destruction was ordered with override_in_use
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	DestructionHeldFor   string `protobuf:"bytes,80,opt,name=destruction_held_for,json=destructionHeldFor,proto3" json:"destruction_held_for,omitempty"`
+	InUseOverridden      bool   `protobuf:"varint,81,opt,name=in_use_overridden,json=inUseOverridden,proto3" json:"in_use_overridden,omitempty"`                // the destruction was ordered with override_in_use
+	DeactivatedByCommand bool   `protobuf:"varint,82,opt,name=deactivated_by_command,json=deactivatedByCommand,proto3" json:"deactivated_by_command,omitempty"` // and not by a date; false if that happened below feature level 4
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *KeyVersion) Reset() {
@@ -5292,6 +5293,13 @@ func (x *KeyVersion) GetDestructionHeldFor() string {
 func (x *KeyVersion) GetInUseOverridden() bool {
 	if x != nil {
 		return x.InUseOverridden
+	}
+	return false
+}
+
+func (x *KeyVersion) GetDeactivatedByCommand() bool {
+	if x != nil {
+		return x.DeactivatedByCommand
 	}
 	return false
 }
@@ -10097,16 +10105,19 @@ func (x *Alert) GetEvent() *AlertEvent {
 
 // AlertEvent is one identity's misuse of one key. It stays until it is acknowledged, and is shown only to callers with key.alerts.
 type AlertEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Actor         string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`           // empty: the caller had no valid credential, or the event stands for many identities
-	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`               // empty: no existing key was named, or the event stands for many keys
-	Version       uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`      // 0: the event is not about one version
-	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`         // of the latest attempt, like credential and address
-	Credential    string                 `protobuf:"bytes,6,opt,name=credential,proto3" json:"credential,omitempty"` // the certificate's serial number, or the token's id
-	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
-	Count         uint64                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"` // attempts; it can be a minute behind
-	LastAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Actor      string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`           // empty: the caller had no valid credential, or the event stands for many identities
+	Key        string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`               // empty: no existing key was named, or the event stands for many keys
+	Version    uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`      // 0: the event is not about one version
+	Action     string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`         // of the latest attempt, like credential and address
+	Credential string                 `protobuf:"bytes,6,opt,name=credential,proto3" json:"credential,omitempty"` // the certificate's serial number, or the token's id
+	Address    string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	Count      uint64                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"` // attempts; it can be a minute behind
+	LastAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	// Nodes of release 0.4 report the following only as part of Alert.what.
+	Cause         string `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`    // human-readable: how the latest attempt was answered, or which limit is spent
+	Folded        bool   `protobuf:"varint,11,opt,name=folded,proto3" json:"folded,omitempty"` // the event counts attempts that got no event of their own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10202,6 +10213,20 @@ func (x *AlertEvent) GetLastAt() *timestamppb.Timestamp {
 		return x.LastAt
 	}
 	return nil
+}
+
+func (x *AlertEvent) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *AlertEvent) GetFolded() bool {
+	if x != nil {
+		return x.Folded
+	}
+	return false
 }
 
 type AcknowledgeAlertRequest struct {
@@ -30043,7 +30068,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10skipped_controls\x18\x82\x01 \x03(\v2!.conclave.vault.v1.SkippedControlR\x0fskippedControls\"<\n" +
 	"\x0eSkippedControl\x12\x18\n" +
 	"\acontrol\x18\x01 \x01(\tR\acontrol\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xc7\v\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xfd\v\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -30084,7 +30109,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\amade_by\x18K \x01(\tR\x06madeBy\x12-\n" +
 	"\x12signatures_refused\x18L \x01(\bR\x11signaturesRefused\x120\n" +
 	"\x14destruction_held_for\x18P \x01(\tR\x12destructionHeldFor\x12*\n" +
-	"\x11in_use_overridden\x18Q \x01(\bR\x0finUseOverridden\"\x83\x01\n" +
+	"\x11in_use_overridden\x18Q \x01(\bR\x0finUseOverridden\x124\n" +
+	"\x16deactivated_by_command\x18R \x01(\bR\x14deactivatedByCommand\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -30528,7 +30554,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04what\x18\x05 \x01(\tR\x04what\x12\x10\n" +
 	"\x03why\x18\x06 \x01(\tR\x03why\x12\x12\n" +
 	"\x04next\x18\a \x01(\tR\x04next\x123\n" +
-	"\x05event\x18\x14 \x01(\v2\x1d.conclave.vault.v1.AlertEventR\x05event\"\xfb\x01\n" +
+	"\x05event\x18\x14 \x01(\v2\x1d.conclave.vault.v1.AlertEventR\x05event\"\xa9\x02\n" +
 	"\n" +
 	"AlertEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -30541,7 +30567,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"credential\x12\x18\n" +
 	"\aaddress\x18\a \x01(\tR\aaddress\x12\x14\n" +
 	"\x05count\x18\b \x01(\x04R\x05count\x123\n" +
-	"\alast_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\"H\n" +
+	"\alast_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\x12\x14\n" +
+	"\x05cause\x18\n" +
+	" \x01(\tR\x05cause\x12\x16\n" +
+	"\x06folded\x18\v \x01(\bR\x06folded\"H\n" +
 	"\x17AcknowledgeAlertRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +

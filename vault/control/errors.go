@@ -103,16 +103,20 @@ func (c *carried) Unwrap() error { return c.sentinel }
 
 func toFault(err error) *fault {
 	f := &fault{Message: strings.ToValidUTF8(err.Error(), "?")} // it may quote anything
-	if errors.As(err, &f.Refused) || errors.As(err, &f.Pending) {
-		return f
-	}
-	for _, n := range named {
-		if errors.Is(err, n.err) {
-			f.Name = n.name
-			return f
-		}
+	if !errors.As(err, &f.Refused) && !errors.As(err, &f.Pending) {
+		f.Name = NameOf(err)
 	}
 	return f
+}
+
+// NameOf returns the identifier by which other nodes and clients know an error's cause, or "".
+func NameOf(err error) string {
+	for _, n := range named {
+		if errors.Is(err, n.err) {
+			return n.name
+		}
+	}
+	return ""
 }
 
 func (f *fault) toError() error {
@@ -129,6 +133,17 @@ func (f *fault) toError() error {
 	}
 	return fmt.Errorf("another node failed: %s", f.Message)
 }
+
+// UnreachableError is ErrUnavailable for a node to which there is no connection.
+type UnreachableError struct {
+	Node fsm.NodeID
+	Err  error
+}
+
+func (e *UnreachableError) Error() string {
+	return fmt.Sprintf("node %s is unreachable: %v", e.Node, e.Err)
+}
+func (e *UnreachableError) Unwrap() []error { return []error{ErrUnavailable, e.Err} }
 
 // NoClassError is guard.ErrNotFound for a class. A request may name both a key and a class.
 type NoClassError struct{ Name string }

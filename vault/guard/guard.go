@@ -375,8 +375,21 @@ func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {
 	if p.Code == fsm.CodeUnsupported {
 		kind = ErrWrongKey
 	}
-	return fmt.Errorf("%w: %s version %d: %s", kind, k.Name, v.Version, k.Advise(p.Message))
+	return &VersionError{Err: kind, Key: k.Name, Version: v.Version, Why: k.Advise(p.Message)}
 }
+
+// VersionError reports that a key version does not permit a use.
+type VersionError struct {
+	Err     error // a sentinel, such as ErrKeyState
+	Key     fsm.KeyName
+	Version fsm.Version
+	Why     string
+}
+
+func (e *VersionError) Error() string {
+	return fmt.Sprintf("%v: %s version %d: %s", e.Err, e.Key, e.Version, e.Why)
+}
+func (e *VersionError) Unwrap() error { return e.Err }
 
 // Wrapped puts a catalog version into the form that tokens take, with its whole binding.
 func Wrapped(clusterID string, k fsm.Key, v fsm.KeyVersion) hsm.WrappedKey {

@@ -29,7 +29,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages
@@ -277,13 +276,12 @@ func (e *Env) Stderr() io.Writer { return messages{e.Deps.Stderr} }
 
 // Say writes a message for people.
 func (e *Env) Say(format string, args ...any) {
-	text := spelling.Current(fmt.Sprintf(format, args...))    // it may come from a node of an earlier release
-	_, _ = fmt.Fprintln(e.Deps.Stderr, quote.Printable(text)) // stderr is where an error would go
+	_, _ = fmt.Fprintln(e.Deps.Stderr, quote.Printable(fmt.Sprintf(format, args...))) // stderr is where an error would go
 }
 
 // sayWrapped is Say for a message that may be wider than the terminal. Say writes one line, and replaces any line break in it.
 func (e *Env) sayWrapped(text string) {
-	for line := range strings.SplitSeq(Fit(e.Deps.Stderr, quote.Printable(spelling.Current(text))), "\n") {
+	for line := range strings.SplitSeq(Fit(e.Deps.Stderr, quote.Printable(text)), "\n") {
 		e.Say("%s", line)
 	}
 }

@@ -6,9 +6,29 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
+
+// Renaming is one renamed command or group of commands, without the program's name.
+type Renaming struct{ Former, Current string }
+
+// Renamings returns the former spellings, which keep working but are never shown. A command comes before its group, so that the
+// first match is the right one.
+func Renamings() []Renaming {
+	return []Renaming{
+		{"grants", "grant"},
+		{"approval list", "request rules"},
+		{"approval", "request"},
+		{"pki", "client-cert"},
+		{"ceremony unseal", "unseal"},
+		{"key get", "key show"},
+		{"class get", "class show"},
+		{"tang get", "tang show"},
+		{"key budget", "key limit"},
+		{"ceremony genesis", "ceremony generate"},
+		{"wallet get", "wallet show"}, // this and the next were never commands, but people type them after "key get"
+		{"request get", "request show"},
+	}
+}
 
 // route prepares the tree for one command line, and returns the line with the current spelling of its command. The tree itself has no
 // former spelling, so none can appear in help or in completion.
@@ -23,7 +43,7 @@ func route(root *cobra.Command, args []string) []string {
 			}
 		}
 	}
-	for _, change := range spelling.Changes() {
+	for _, change := range Renamings() {
 		rest, is := cutCommand(root, args, change.Former)
 		if !is {
 			continue

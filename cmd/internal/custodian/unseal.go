@@ -78,9 +78,6 @@ func (r UnsealReport) LeftOut(known []string) error {
 	var out []string
 	for _, n := range r.Nodes {
 		if !n.Unsealed && n.Need == 0 && !slices.Contains(known, n.Node) {
-			if strings.Contains(n.Reason, "unreachable") {
-				n.Reason = "it is off or unreachable, and needs shares when it is back"
-			}
 			out = append(out, fmt.Sprintf("%s: %s", n.Node, n.Reason))
 		}
 	}

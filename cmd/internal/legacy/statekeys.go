@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -151,9 +149,9 @@ func (s *State) changeState(e entry, event fsm.Event, k *fsm.Key, v *fsm.KeyVers
 	if err != nil {
 		return err
 	}
-	if occurred, reported := strings.CutPrefix(event.Detail, "occurred_at="); reported {
+	if fields := event.Fields(); fields.Has("occurred_at") {
 		v.CompromisedAt, v.Reason = s.now, event.Reason
-		if v.OccurredAt, err = parseTime(occurred); err != nil {
+		if v.OccurredAt, err = fields.Time("occurred_at"); err != nil {
 			return err
 		}
 		if to == fsm.StateDestroyScheduled { // it stays scheduled, and a cancellation finds it compromised
@@ -176,7 +174,7 @@ func (s *State) changeState(e entry, event fsm.Event, k *fsm.Key, v *fsm.KeyVers
 		v.Dates.ProcessingEndedAt = s.now
 	case "key.destroy":
 		v.Before, v.Dates.ActivateAt, v.Dates.DeactivateAt = from, 0, 0
-		v.DestroyAt, err = parseTime(strings.TrimPrefix(event.Detail, "destroy_at="))
+		v.DestroyAt, err = event.Fields().Time("destroy_at")
 	case "key.cancel-destroy":
 	case "key.destroying":
 		v.Blob, v.MAC, v.Destruction = nil, nil, &fsm.Destruction{BegunAt: s.now}
@@ -195,9 +193,4 @@ func parseKeyState(name string) (fsm.KeyState, error) {
 		}
 	}
 	return fsm.StateUnknown, fmt.Errorf("%q is not the state of a key", name)
-}
-
-func parseTime(stamp string) (fsm.Time, error) {
-	t, err := time.Parse(time.RFC3339, stamp)
-	return fsm.TimeOf(t), err
 }

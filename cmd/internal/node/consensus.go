@@ -28,6 +28,7 @@ var (
 // translate keeps the cause's text and gives it the meaning that vault knows.
 func translate(err error) error {
 	var pending *cluster.PendingError
+	var silent *cluster.UnreachableError
 	switch {
 	case err == nil:
 		return nil
@@ -39,6 +40,8 @@ func translate(err error) error {
 		return fmt.Errorf("%w: %w", control.ErrOutcomeUnknown, err)
 	case errors.Is(err, cluster.ErrNotMember):
 		return fmt.Errorf("%w: %w: %w", control.ErrUnavailable, control.ErrNotMember, err)
+	case errors.As(err, &silent) && !errors.Is(err, cluster.ErrNoLeader):
+		return &control.UnreachableError{Node: fsm.NodeID(silent.Node), Err: silent.Err}
 	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrUnreachable), errors.Is(err, cluster.ErrStopped),
 		errors.Is(err, cluster.ErrUnknownNode), errors.Is(err, cluster.ErrBusy):
 		return fmt.Errorf("%w: %w", control.ErrUnavailable, err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -93,9 +93,11 @@ func (n *node) succeeded(proof []byte) error {
 			"servers of this one", s.Begin.Epoch, other, s.Begin.Reason, other, other)
 		return nil
 	}
-	err = fmt.Errorf("%w: node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. To let the machine join anew: move %s away, "+
-		"and give it a new token (conclave node token %s)", datadir.ErrGivenUp, known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, known.Node)
-	n.fail(errors.Join(err, wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.GivenUpFile), []byte(strings.TrimPrefix(err.Error(), datadir.ErrGivenUp.Error()+": ")))))
+	why := fmt.Sprintf("node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. "+
+		"To let the machine join anew: move %s away, and give it a new token (%s)",
+		known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, suggest.Command("conclave node token %s", known.Node))
+	err = fmt.Errorf("%w: %s", datadir.ErrGivenUp, why)
+	n.fail(errors.Join(err, wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.GivenUpFile), []byte(why))))
 	return err
 }
 

@@ -25,10 +25,10 @@ func TestEveryKindOfMisuseHasItsWordingAndItsRowInTheManual(t *testing.T) {
 func TestAnEventOffersACommandThatFitsItsCause(t *testing.T) {
 	user, foreign := fsm.ActorOf("c", fsm.RoleUser, "eve"), fsm.ActorOf("c", fsm.RoleForeign, "sso/o'neil")
 	for want, m := range map[string]fsm.Misuse{
-		`client-cert revoke --role user --name eve --reason "alert 1"`:   {Kind: fsm.DecoyTouched, Who: user, Key: "k"},
-		`client-cert deny sso --identity 'o'\''neil' --reason "alert 1"`: {Kind: fsm.RevokedCredential, Who: foreign},
-		`key suspend k --reason "alert 1"`:                               {Kind: fsm.LimitExhausted, Who: user, Key: "k"},
-		`deny eve user k --reason "alert 1"`:                             {Kind: fsm.CompromisedTried, Who: user, Key: "k"},
+		`client-cert revoke --role user --name eve --reason 'alert 1'`:   {Kind: fsm.DecoyTouched, Who: user, Key: "k"},
+		`client-cert deny sso --identity 'o'\''neil' --reason 'alert 1'`: {Kind: fsm.RevokedCredential, Who: foreign},
+		`key suspend k --reason 'alert 1'`:                               {Kind: fsm.LimitExhausted, Who: user, Key: "k"},
+		`deny eve user k --reason 'alert 1'`:                             {Kind: fsm.CompromisedTried, Who: user, Key: "k"},
 		`incident k`:                                                     {Kind: fsm.CompromisedTried, Key: "k"},
 		`usage list --result refused`:                                    {Kind: fsm.DestructionTried, Folded: true},
 	} {

@@ -438,8 +438,11 @@ func (k *Keeper) InUse(ctx context.Context) bool {
 
 // silence says since when a node is missing, as far as gossip knows, and how that shows.
 func (k *Keeper) silence(id fsm.NodeID, err error) string {
-	why := strings.TrimPrefix(err.Error(), control.ErrUnavailable.Error()+": ") // which speaks of the leader
-	if errors.Is(err, context.DeadlineExceeded) {                               // it is paused, or the network loses what is sent
+	why := err.Error()
+	if silent, is := errors.AsType[*control.UnreachableError](err); is {
+		why = "it is unreachable: " + silent.Err.Error()
+	}
+	if errors.Is(err, context.DeadlineExceeded) { // it is paused, or the network loses what is sent
 		why = "it does not answer"
 	}
 	if since, gone := strings.CutPrefix(k.plane.Peers.Gossip(id), "gone "); gone {

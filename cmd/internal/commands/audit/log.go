@@ -54,27 +54,24 @@ func because(name string) func(cli.Object) any {
 	}
 }
 
-// given names who may use a key from an event on.
-var given = regexp.MustCompile(`(^| )users=[^ ]+`)
-
-// overridden marks a destruction that was ordered against the protection of a class.
-const overridden = "override=in-use"
-
 // outcome of an event: the new state, that a restriction is in force, or who was given a key; of others what there is to tell.
 func outcome(o cli.Object) any {
 	detail := cli.TextOf(o.Get("detail"))
+	fields := fsm.ReadDetail(detail)
 	switch o.Get("action") {
 	case "barrier.done":
 		return "in force everywhere"
 	case "key.export":
-		form, recipient, _ := strings.Cut(detail, " ") // a terminal may cut the form
-		return recipient + " " + form
+		return fields.Without("form").String() + " " + fields.Find("form").Text // a terminal may cut the form
 	}
 	if change := cli.TextOf(because("to")(o)); change != "" {
-		if o.Get("action") == "key.destroy" && slices.Contains(strings.Fields(detail), overridden) {
-			return overridden + " " + change // first, because a terminal may cut the reason
+		if o.Get("action") == "key.destroy" && fields.Has("override") {
+			return fields.Find("override").Text + " " + change // first, because a terminal may cut the reason
 		}
-		return change + given.FindString(detail)
+		if fields.Has("users") { // who may use the key from now on
+			return change + " " + fields.Find("users").Text
+		}
+		return change
 	}
 	return shortened(detail)
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"regexp"
+	"strings"
 	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
@@ -34,8 +34,6 @@ type Log struct {
 
 const issueAction = "certificate.issue"
 
-var issueDetail = regexp.MustCompile(`^role=(\S+) name=(\S+) not_after=(\S+) key=sha256:([0-9a-f]{64})$`)
-
 // issue is the event that recorded a certificate.
 type issue struct {
 	fsm.Event
@@ -50,15 +48,17 @@ func issued(leaf []byte) (issue, error) {
 	if err != nil {
 		return issue{}, err
 	}
-	m := issueDetail.FindStringSubmatch(e.Detail)
+	fields := e.Fields()
+	key, logged := strings.CutPrefix(fields.Get("key"), "sha256:")
 	if e.Action != issueAction {
 		return issue{}, errors.New("the event records no certificate")
 	}
-	if m == nil {
+	if !logged {
 		return issue{}, errors.New("release 0.1 issued it, and did not log its key; renew it first: conclave client-cert renew")
 	}
-	ends, err := time.Parse(time.RFC3339, m[3])
-	return issue{e, fsm.Role(m[1]), m[1] + "/" + m[2], m[4], ends}, err
+	ends, err := fields.Time("not_after")
+	role := fields.Get("role")
+	return issue{e, fsm.Role(role), role + "/" + fields.Get("name"), key, ends.Time()}, err
 }
 
 // findMaker looks up the event of the caller's certificate.

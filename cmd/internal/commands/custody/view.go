@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +78,7 @@ func (v ceremonyView) ForPeople() any {
 	for i := range steps {
 		steps[i] = maps.Clone(v.Steps[i])
 		if steps[i]["action"] == v.Purpose { // it began
-			steps[i]["action"], steps[i]["detail"] = "start", strings.TrimPrefix(fmt.Sprint(steps[i]["detail"]), "purpose="+v.Purpose+" ")
+			steps[i]["action"], steps[i]["detail"] = "start", fsm.ReadDetail(fmt.Sprint(steps[i]["detail"])).Without("purpose").String()
 		}
 	}
 	v.Steps, v.Purpose = steps, cmp.Or(commandOf[fsm.Purpose(v.Purpose)], v.Purpose)

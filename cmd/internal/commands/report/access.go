@@ -255,7 +255,7 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 			if _, there := lines[same]; !there {
 				line := right{Who: h.GetWho(), Kind: kind, May: h.GetMay(), Through: h.GetThrough(), Why: h.GetWhy(), Needs: needs, Rules: []string{}}
 				for _, g := range rules {
-					if strings.Contains(line.Through+" "+line.Why, g.id) {
+					if namesRule(h, g.id) {
 						line.Rules = append(line.Rules, g.id+" ("+g.String()+")")
 					}
 				}
@@ -268,10 +268,19 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 	return all, nil
 }
 
+// namesRule reports whether a holder's right comes from the given grant, or is limited by the given deny. It compares whole clauses,
+// because a name or a context may contain an id.
+func namesRule(h *vaultpb.Holder, id string) bool {
+	return strings.HasPrefix(h.GetThrough(), "grant "+id) || h.GetWhy() == "deny "+id ||
+		slices.Contains(strings.Split(h.GetWhy(), "; "), "but for deny "+id)
+}
+
 // concerns reports whether a holder is who is asked about. Somebody of another authority may be in each of its groups.
 func (r *review) concerns(h *vaultpb.Holder) bool {
 	who, holder := fsm.Who(r.who), fsm.Who(h.GetWho())
-	return who == "" || holder == who || strings.HasSuffix(h.GetThrough(), " to "+r.who) || !who.IsGroup() && holder.IsGroup() && who.Authority() != "" && holder.Authority() == who.Authority()
+	_, grantee, _ := strings.Cut(h.GetThrough(), " to ")
+	return who == "" || holder == who || grantee == r.who ||
+		!who.IsGroup() && holder.IsGroup() && who.Authority() != "" && holder.Authority() == who.Authority()
 }
 
 // needs are the approvals and the second factor that an action takes. They are the same for everybody, and the cluster tells them of who may.

@@ -5,12 +5,11 @@ import (
 	"io"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/spelling"
 )
 
 func replayed(w io.Writer, r fsm.Replayed) {
 	e, taken := r.Event, r.Outcome
-	why := spelling.Current(taken.Why)
+	why := taken.Why
 	if taken.Held != "" {
 		why += ". So " + taken.Held + " is held until an administrator has reviewed it"
 	}
