@@ -146,7 +146,7 @@ func TestTheSDKLinksNoTelemetry(t *testing.T) {
 
 // TestANodeLinksNoCommandLine: these packages return results, and the commands print them.
 func TestANodeLinksNoCommandLine(t *testing.T) {
-	for _, name := range []string{"node", "datadir", "recovery"} {
+	for _, name := range []string{"node", "datadir", "recovery", "reconcile"} {
 		out, err := exec.Command("go", "list", "-deps", module+"cmd/internal/"+name).Output()
 		if err != nil {
 			t.Fatalf("go list: %v", err)

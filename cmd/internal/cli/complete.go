@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -369,10 +369,7 @@ func ClassNames(ctx context.Context, c *client.Client, _ *cobra.Command, _ []str
 	return names, err
 }
 
+// UsersOf returns the names in a key's label users.
 func UsersOf(k *vaultpb.Key) []string {
-	var own fsm.Key
-	for _, l := range k.GetLabels() {
-		own.Labels = append(own.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
-	}
-	return own.Users()
+	return lookup.UsersOf(k)
 }

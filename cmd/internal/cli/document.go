@@ -16,111 +16,23 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// Object is a JSON object whose members keep their order. Values are object, []any, string, bool, integers, json.Number,
-// time.Time, span or nil.
-type Object []member
+// The values that commands print are defined in package document.
+type (
+	// Object is a JSON object whose members keep their order.
+	Object = document.Object
+	// Span is a duration.
+	Span   = document.Span
+	member = document.Member
+)
 
-type member struct {
-	Name  string
-	Value any
-}
+func plain(v any) any { return document.Plain(v) }
 
-// Span is a duration, which programs read as Go writes it (720h0m0s), and people in the way in which they write it (30d).
-type Span time.Duration
-
-// MarshalText implements encoding.TextMarshaler.
-func (s Span) MarshalText() ([]byte, error) { return []byte(time.Duration(s).String()), nil }
-
-func (s Span) Short() string {
-	d := time.Duration(s)
-	if d != 0 && d%Day == 0 {
-		return fmt.Sprintf("%dd", d/Day)
-	}
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
-}
-
-// plain is a value as programs read it.
-func plain(v any) any {
-	switch v := v.(type) {
-	case time.Time:
-		return v.Format(time.RFC3339Nano)
-	case Span:
-		return time.Duration(v).String()
-	}
-	return v
-}
-
-// Get returns a member's value; nil if there is none.
-func (o Object) Get(name string) any {
-	for _, m := range o {
-		if m.Name == name {
-			return m.Value
-		}
-	}
-	return nil
-}
-
-// Without returns o without the named members.
-func (o Object) Without(names ...string) Object {
-	return slices.DeleteFunc(slices.Clone(o), func(m member) bool { return slices.Contains(names, m.Name) })
-}
-
-// With returns o with one more member at its end.
-func (o Object) With(name string, value any) Object {
-	return append(slices.Clip(o), member{name, value})
-}
-
-// Set returns o with another value for a member that it has.
-func (o Object) Set(name string, value any) Object {
-	o = slices.Clone(o)
-	o[slices.IndexFunc(o, func(m member) bool { return m.Name == name })].Value = value
-	return o
-}
-
-// MarshalJSON keeps the order.
-func (o Object) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, m := range o {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		name, err := Encode(m.Name)
-		if err != nil {
-			return nil, err
-		}
-		value, err := Encode(plain(m.Value))
-		if err != nil {
-			return nil, err
-		}
-		b.Write(name)
-		b.WriteByte(':')
-		b.Write(value)
-	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
-}
-
-// Encode is JSON without the escapes meant for HTML, which only make texts hard to read.
-func Encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, fmt.Errorf("encoding JSON: %w", err)
-	}
-	return bytes.TrimRight(b.Bytes(), "\n"), nil
-}
+// Encode is JSON without the escapes meant for HTML.
+func Encode(v any) ([]byte, error) { return document.Encode(v) }
 
 // DocumentOf turns what a command prints into an object: protobuf messages field by field, anything else by its own JSON.
 func DocumentOf(v any) (Object, error) {

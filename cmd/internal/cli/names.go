@@ -2,34 +2,22 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-func ClusterIn(name string) string { return fsm.Actor(strings.TrimSpace(name)).Cluster() }
+// ClusterIn returns the cluster that a SPIFFE ID names, or "".
+func ClusterIn(name string) string {
+	return lookup.ClusterIn(name)
+}
 
-// OwnNames refuses a SPIFFE ID of another cluster, whose short form would name somebody of this one.
-// It asks a node only if there is a SPIFFE ID among the names.
+// OwnNames refuses a SPIFFE ID of another cluster.
 func OwnNames(ctx context.Context, c *client.Client, names ...string) error {
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ClusterIn(name) == "" })
-	if len(names) == 0 {
-		return nil
-	}
-	status, err := c.Status(ctx, &vaultpb.StatusRequest{})
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if ClusterIn(name) != status.GetCluster() {
-			return BadArgument(fmt.Sprintf("%.200q is not an identity of this cluster (%s)", name, status.GetCluster()), "")
-		}
-	}
-	return nil
+	return lookup.OwnNames(ctx, c, names...)
 }
 
 // HolderName returns a name as certificates and tokens of a role have it. A node cannot do that for a request that the caller signs.
@@ -51,13 +39,10 @@ func NamesExactly(k *vaultpb.Key, selectors []string) bool {
 
 // ShortNames returns names in the spelling that the label users stores.
 func ShortNames(names []string) (short []string) {
-	for _, name := range names {
-		short = append(short, string(fsm.ShortName(name)))
-	}
-	return short
+	return lookup.ShortNames(names)
 }
 
 // Except returns the items of all that are not in others.
 func Except(all, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
+	return lookup.Except(all, others)
 }

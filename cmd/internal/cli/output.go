@@ -10,12 +10,13 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Formats of --output.
@@ -272,7 +273,7 @@ func noField(path, there string) error {
 }
 
 // MaxPage is the largest page that the cluster gives.
-const MaxPage = 1000
+const MaxPage = lookup.MaxPage
 
 func objects(items []any) []Object {
 	rows := make([]Object, len(items))
@@ -313,16 +314,8 @@ func (e *Env) named(cmd *cobra.Command, try string) string {
 	return strings.ReplaceAll(try, " NAME", " "+name)
 }
 
-// OneLine joins the lines of a text: one error is one line in a log, and may have reasons in it that others wrote.
-func OneLine(text string) string {
-	var parts []string
-	for line := range strings.Lines(text) {
-		if line = quote.Line(line); line != "" {
-			parts = append(parts, line)
-		}
-	}
-	return strings.Join(parts, "; ")
-}
+// OneLine joins the lines of a text, and makes them safe for a terminal.
+func OneLine(text string) string { return document.OneLine(text) }
 
 // next is the command that helps on: what the error itself says, else what usually helps with its kind.
 func (e *Env) next(cmd *cobra.Command, err error) string {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -27,12 +27,9 @@ func NameArg(e *Env, names Completer, use, short string, run func(cmd *cobra.Com
 	}
 }
 
+// AlgorithmNames lists all algorithms.
 func AlgorithmNames() []string {
-	var all []string
-	for _, a := range hsm.Algorithms() {
-		all = append(all, string(a))
-	}
-	return all
+	return lookup.AlgorithmNames()
 }
 
 // Required marks a flag; that it exists is the caller's word, so a mistake shows in the first test.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -348,7 +349,7 @@ func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.I
 			fmt.Sprintf("key %s already exists (%s, class %s, issues %s)", k.GetName(), k.GetAlgorithm(), k.GetClass(),
 				cmp.Or(k.GetIssues(), "nothing")), map[string]string{kind.MetaTry: "another name"})
 	}
-	if who, err := StrangerBehind(ctx, c, k); err != nil {
+	if who, err := lookup.StrangerBehind(ctx, c, k); err != nil {
 		return nil, 0, err
 	} else if who != "" && !n.existing {
 		return nil, 0, kind.New(kind.AlreadyExists,

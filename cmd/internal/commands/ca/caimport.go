@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -261,7 +262,7 @@ func (ca *existingCA) isEarlierImport(ctx context.Context, c *client.Client, k *
 	if err != nil {
 		return err
 	}
-	who, err := StrangerBehind(ctx, c, k)
+	who, err := lookup.StrangerBehind(ctx, c, k)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package impact
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -79,16 +79,7 @@ func (r Reach) known(err error) bool {
 
 // keys visits the keys that the caller may read.
 func (r Reach) keys(ctx context.Context, q *vaultpb.ListKeysRequest, visit func(*vaultpb.Key)) error {
-	q.PageSize = cli.MaxPage
-	for page, err := range client.Pages(ctx, r.Client.ListKeys, q, func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }) {
-		if err != nil {
-			return err
-		}
-		for _, k := range page.GetItems() {
-			visit(k)
-		}
-	}
-	return nil
+	return lookup.EachKey(ctx, r.Client, q, visit)
 }
 
 // credential is a certificate, a token or a session.
@@ -407,18 +398,9 @@ func (r Reach) Release(ctx context.Context, req *vaultpb.ReleaseKeysRequest) err
 	return r.Env.WriteText(strings.Join(released, "\n") + "\n")
 }
 
+// AllGrants reads all pages, and sorts the rules by path and identity.
 func AllGrants(ctx context.Context, c *client.Client, q *vaultpb.ListGrantsRequest) (*vaultpb.ListGrantsReply, error) {
-	all := &vaultpb.ListGrantsReply{}
-	for page, err := range client.Pages(ctx, c.ListGrants, q, func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }) {
-		if err != nil {
-			return nil, err
-		}
-		all.Items, all.Index = append(all.Items, page.GetItems()...), page.GetIndex()
-	}
-	slices.SortStableFunc(all.Items, func(a, b *vaultpb.Grant) int {
-		return cmp.Or(cmp.Compare(a.GetPath(), b.GetPath()), cmp.Compare(a.GetWho(), b.GetWho()))
-	})
-	return all, nil
+	return lookup.AllGrants(ctx, c, q)
 }
 
 func IsGood(r *vaultpb.Certificate) bool {

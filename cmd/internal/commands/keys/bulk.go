@@ -15,7 +15,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -71,13 +73,13 @@ func bulkCommand(e *cli.Env) *cobra.Command {
 				return err
 			}
 			defer func() { _ = filelock.Close(j.file) }()
-			left := slices.DeleteFunc(slices.Clone(j.Keys), func(k chosenKey) bool { return j.before[k.Name].finished() })
+			left := slices.DeleteFunc(slices.Clone(j.Keys), func(k chosenKey) bool { return j.before[k.Name].Finished() })
 			if len(left) > 0 {
 				if err := e.Decide(cmd.Context(), j.question(left)); err != nil {
 					return err
 				}
 			}
-			if err := catchUp(cmd.Context(), c); err != nil {
+			if err := keybatch.CatchUp(cmd.Context(), c); err != nil {
 				return err
 			}
 			return j.run(cmd.Context(), &b, c)
@@ -107,7 +109,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			todo.Set, todo.States = labelMap(labels), query.GetStates()
+			todo.Set, todo.States = reconcile.LabelMap(labels), query.GetStates()
 			if err := todo.validate(); err != nil {
 				return cli.BadArgument(err.Error(), "")
 			}
@@ -315,33 +317,33 @@ func (j job) skips(k *vaultpb.Key) string {
 }
 
 func (j job) relabel(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
-	want := labelMap(k.GetLabels())
+	want := reconcile.LabelMap(k.GetLabels())
 	maps.Copy(want, j.Set)
 	for _, name := range j.Remove {
 		delete(want, name)
 	}
 	req := &vaultpb.UpdateKeyRequest{Name: k.GetName()}
-	req.SetLabels, req.RemoveLabels = labelChanges(labelMap(k.GetLabels()), want)
+	req.SetLabels, req.RemoveLabels = reconcile.LabelChanges(reconcile.LabelMap(k.GetLabels()), want)
 	return req
 }
 
 func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {
 	results := make([]keyResult, len(j.Keys))
 	for i, k := range j.Keys {
-		if results[i] = j.before[k.Name]; !results[i].finished() {
+		if results[i] = j.before[k.Name]; !results[i].Finished() {
 			results[i] = keyResult{Name: k.Name, Result: resultOpen}
 		}
 	}
-	err := b.each(ctx, len(results), func(i int) error {
+	err := b.Each(ctx, len(results), func(i int) error {
 		o := &results[i]
-		if o.finished() {
+		if o.Finished() {
 			return nil
 		}
-		err := o.record(j.change(ctx, b, c, j.Keys[i], j.before[o.Name].RequestID))
+		err := o.Record(j.change(ctx, b, c, j.Keys[i], j.before[o.Name].RequestID))
 		return cmp.Or(j.note(*o), err)
 	})
 	shown := showResults(b.env, results)
-	return cmp.Or(b.sumUp(results, err, "conclave bulk continue "+j.file.Name()), shown)
+	return cmp.Or(b.SumUp(results, err, "conclave bulk continue "+j.file.Name()), shown)
 }
 
 // change does the job for one key. request is the id under which an earlier run asked for its rotation.
@@ -354,9 +356,9 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 	case k.GetId() != chosen.ID:
 		return "", "", kind.New(kind.Conflict, "the job selected a different key with this name; check that this is the same cluster", nil)
 	case j.Action == "rotate" && newest(k) > chosen.Newest:
-		return resultDone, fmt.Sprintf("version %d was made since the job began", newest(k)), awaitForce(ctx, c, k)
+		return resultDone, fmt.Sprintf("version %d was made since the job began", newest(k)), keybatch.AwaitForce(ctx, c, k)
 	case j.skips(k) != "":
-		return resultSkipped, j.skips(k), awaitForce(ctx, c, k)
+		return resultSkipped, j.skips(k), keybatch.AwaitForce(ctx, c, k)
 	case j.Action == "retire":
 		return j.retire(ctx, c, chosen, k)
 	case j.Action == "set-class":
@@ -377,11 +379,11 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 			return "", "", err
 		}
 	}
-	done := b.generating(k.GetAlgorithm())
+	done := b.Generating(k.GetAlgorithm())
 	reply, err = c.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: chosen.Name, RequestId: id})
 	done()
 	if request != "" && kind.Of(err) == kind.RequestExpired {
-		if err := catchUp(ctx, c); err != nil {
+		if err := keybatch.CatchUp(ctx, c); err != nil {
 			return "", "", err
 		}
 		return j.change(ctx, b, c, chosen, "")

@@ -28,7 +28,7 @@ func (j job) planMoves(ctx context.Context, b *batch, c *client.Client, filter *
 	if _, err := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: j.Class}); err != nil {
 		return err
 	}
-	err := b.each(ctx, len(plan), func(i int) (err error) {
+	err := b.Each(ctx, len(plan), func(i int) (err error) {
 		if o := &plan[i]; o.Detail == "" {
 			if o.Detail, err = j.misfit(ctx, c, o.Name); o.Detail != "" {
 				o.Result = resultWouldSkip

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -41,7 +42,7 @@ const (
 	maxJournalDetails = 64 << 20
 )
 
-var errJournal = errors.New("the results cannot be written")
+var errJournal = keybatch.ErrJournal
 
 func createJournal(path string, todo job) (*journal, error) {
 	if err := wholefile.CreateBy(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(todo) }); err != nil {

@@ -23,7 +23,7 @@ func TestResultsAreAppendedInTheEncodingOfTheirFile(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", mark, err)
 		}
-		if j.Reason != "é🔑" || !j.before["a"].finished() || j.before["b"].finished() {
+		if j.Reason != "é🔑" || !j.before["a"].Finished() || j.before["b"].Finished() {
 			t.Errorf("%q: %+v, %+v", mark, j.job, j.before)
 		}
 		if noted, closed := j.note(keyResult{Name: "b", Result: resultFailed, Detail: "é"}), j.file.Close(); noted != nil || closed != nil {

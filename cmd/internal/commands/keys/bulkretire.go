@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
@@ -112,7 +113,7 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 	}
 	idle, staying := j.idle(answer.Items, func(v uint32) bool { return slices.Contains(chosen.Versions, v) })
 	if len(idle) == 0 {
-		return resultSkipped, retirementDetail(nil, "", staying), awaitForce(ctx, c, k)
+		return resultSkipped, retirementDetail(nil, "", staying), keybatch.AwaitForce(ctx, c, k)
 	}
 	for _, v := range idle {
 		for _, action := range j.retirement(v) {

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -212,7 +213,7 @@ func checkMove(e *cli.Env, cmd *cobra.Command, c *client.Client, key, class stri
 	if verdict != nil && kind.Of(verdict) != kind.NeedsApproval {
 		return verdict
 	}
-	left, err := lockdownsLeftByMove(cmd.Context(), c, key, class)
+	left, err := reconcile.LockdownsLeftByMove(cmd.Context(), c, key, class)
 	if err != nil || len(left) == 0 {
 		return cmp.Or(verdict, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -181,7 +182,7 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 
 // await waits until the steps are in force on every node, and notes that.
 func (in *response) await(ctx context.Context) error {
-	if err := awaitForce(ctx, in.client, in.key); err != nil {
+	if err := keybatch.AwaitForce(ctx, in.client, in.key); err != nil {
 		in.env.Say("the steps have been taken: conclave key show %s shows when they are in force. Another run with --reason would record the "+
 			"new version as compromised too", in.key.GetName())
 		return err

@@ -65,7 +65,7 @@ func keyCreate(e *cli.Env) *cobra.Command {
 			return err
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
-		warnOfStrangers(e, cmd.Context(), c, req.GetLabels())
+		WarnOfStrangers(cmd.Context(), e, c, req.GetLabels())
 		reply, err := c.CreateKey(cmd.Context(), req)
 		if err == nil {
 			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())

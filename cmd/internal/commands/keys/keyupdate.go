@@ -57,7 +57,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 		if len(users.add)+len(users.remove) > 0 {
 			reply, err = users.update(cmd.Context(), e, c, req)
 		} else {
-			warnOfStrangers(e, cmd.Context(), c, req.GetSetLabels())
+			WarnOfStrangers(cmd.Context(), e, c, req.GetSetLabels())
 			reply, err = c.UpdateKey(cmd.Context(), req)
 		}
 		return showUpdated(e, reply, err)
@@ -93,11 +93,12 @@ func narrowedVersion(ctx context.Context, c *client.Client, req *vaultpb.UpdateK
 
 // showUpdated says first who was taken from the key and may use it all the same.
 func showUpdated(e *cli.Env, reply *vaultpb.KeyReply, err error) error {
-	warnStillAdmitted(e, reply.GetKey().GetName(), reply.GetStillAdmitted())
+	WarnStillAdmitted(e, reply.GetKey().GetName(), reply.GetStillAdmitted())
 	return e.Show(reply, err)
 }
 
-func warnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) {
+// WarnStillAdmitted names the removed users of a key who can still use it in another way.
+func WarnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) {
 	for _, a := range still {
 		who, through, try := a.GetUser(), "as "+a.GetThrough(), "conclave key update "+name+" --remove-user "+fsm.Quoted(a.GetThrough())
 		group := strings.HasPrefix(who, "@")
@@ -170,7 +171,7 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 		list := &vaultpb.Label{Name: fsm.UsersLabel, Value: strings.Join(users, ",")}
 		req.SetLabels, req.Revision = append(slices.Clip(labels), list), cmp.Or(revision, reply.GetKey().GetRevision())
 		if tries == 1 {
-			warnOfStrangers(e, ctx, c, []*vaultpb.Label{{Name: fsm.UsersLabel, Value: strings.Join(u.add, ",")}})
+			WarnOfStrangers(ctx, e, c, []*vaultpb.Label{{Name: fsm.UsersLabel, Value: strings.Join(u.add, ",")}})
 		}
 		changed, err := c.UpdateKey(ctx, req)
 		if kind.Of(err) == kind.Conflict && revision == 0 && tries < maxTries {
@@ -191,8 +192,8 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 // maxTries is how often a key is read again that others change at the same time.
 const maxTries = 20
 
-// warnOfStrangers says which names in the label users are nobody's: AUTHORITY/NAME of an authority that is not trusted.
-func warnOfStrangers(e *cli.Env, ctx context.Context, c *client.Client, labels []*vaultpb.Label) {
+// WarnOfStrangers says which names in the label users are nobody's: AUTHORITY/NAME of an authority that is not trusted.
+func WarnOfStrangers(ctx context.Context, e *cli.Env, c *client.Client, labels []*vaultpb.Label) {
 	var trusted *vaultpb.ListTrustedReply
 	for _, name := range cli.UsersOf(&vaultpb.Key{Labels: labels}) {
 		authority, own, foreign := strings.Cut(strings.TrimPrefix(string(fsm.ShortName(name)), "@"), "/")

@@ -3,16 +3,14 @@ package policy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
@@ -24,11 +22,10 @@ func Commands(e *cli.Env) []*cobra.Command {
 
 // applier is one run of apply.
 type applier struct {
-	keys.Applier
-	env           *cli.Env
-	path, secrets string
-	check, prune  bool
-	lift          []string
+	reconcile.Options
+	env   *cli.Env
+	path  string
+	check bool
 }
 
 func applyCommand(e *cli.Env) *cobra.Command {
@@ -46,7 +43,7 @@ sections, and conclave export writes such a file.`,
 		Example: "  conclave apply -f policy.yaml --check\n  conclave apply -f policy.yaml --prune --yes --change-rights",
 		RunE:    e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error { return a.run(cmd.Context(), c) }),
 	}
-	a.Flags(e, c)
+	a.Batch = keys.BatchFlags(e, c)
 	f := c.Flags()
 	f.StringVarP(&a.path, "file", "f", "", "YAML or JSON `file`; - is stdin")
 	f.BoolVar(&a.DryRun, "dry-run", false, "only show the plan")
@@ -54,9 +51,9 @@ sections, and conclave export writes such a file.`,
 		fmt.Sprintf("only show the plan, and exit with code %d if the cluster differs from the file", kind.ExitDrift))
 	f.BoolVar(&a.ChangeRights, "change-rights", false,
 		"with --yes: also change the policy, and the users, class, usage limit and exportability of existing keys")
-	f.BoolVar(&a.prune, "prune", false, "remove what the file's sections lack, except keys and anything that denies")
-	listflag.LinesVar(f, &a.lift, "lift", "remove a deny that the file lacks, by the `name` that the plan shows; repeatable")
-	f.StringVar(&a.secrets, "secrets", "", "`directory` with the files PROVIDER.client_secret and PROVIDER.discovery_token")
+	f.BoolVar(&a.Prune, "prune", false, "remove what the file's sections lack, except keys and anything that denies")
+	listflag.LinesVar(f, &a.Lift, "lift", "remove a deny that the file lacks, by the `name` that the plan shows; repeatable")
+	f.StringVar(&a.Secrets, "secrets", "", "`directory` with the files PROVIDER.client_secret and PROVIDER.discovery_token")
 	f.StringVar(&a.Reason, "reason", "", "reason to record in the log for changes of the policy, and when keys move to another class")
 	cli.Required(c, "file")
 	return c
@@ -65,22 +62,22 @@ sections, and conclave export writes such a file.`,
 func (a *applier) run(ctx context.Context, c *client.Client) error {
 	e := a.env
 	a.DryRun = a.DryRun || a.check
-	text, err := e.ReadInput(a.path, maxFile, "several files, for example one for each --prefix of conclave export")
+	text, err := e.ReadInput(a.path, reconcile.MaxFile, "several files, for example one for each --prefix of conclave export")
 	if err != nil {
 		return err
 	}
 	restore := cli.CollectEarly()
-	want, err := parse(text)
+	want, err := reconcile.Parse(text)
 	restore()
 	if err != nil {
 		return cli.BadArgument(a.path+": "+err.Error(), "conclave help bulk, and conclave help policy")
 	}
-	p := &planner{applier: a, client: c, want: want, has: newCluster(ctx, c)}
-	if err := p.plan(ctx); err != nil {
+	a.Host = host{env: e, client: c}
+	p, err := reconcile.New(ctx, c, want, a.Options)
+	if err != nil {
 		return fmt.Errorf("%w; nothing was done", err)
 	}
-	shown := slices.DeleteFunc(append([]*change{}, p.changes...), func(c *change) bool { return c.hidden })
-	diff, summary, rights := p.describe(shown)
+	diff, summary, rights := p.Describe()
 	if e.Structured() { // stdout is for the object, and a person must still see the plan before the question
 		_, err = fmt.Fprint(e.Deps.Stderr, cli.PrintableLines(diff))
 	} else {
@@ -88,80 +85,21 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 	}
 	switch {
 	case err != nil:
-	case a.DryRun || len(p.keys.Steps) == 0 && !slices.ContainsFunc(shown, func(c *change) bool { return c.Action != keep }):
+	case a.DryRun || !p.Writes():
 		e.Say("%s", summary)
 	case rights && !a.ChangeRights && (e.Flags.Yes || !e.Person()):
 		err = cli.BadArgument("the lines marked ! change rights, which needs separate confirmation; nothing was done",
 			"the same command with --yes --change-rights to confirm")
 	default:
 		if err = e.Decide(ctx, summary); err == nil {
-			err = p.carryOut(ctx, shown)
+			err = p.Apply(ctx)
 		}
 	}
 	if e.Structured() {
-		result := map[string]any{"items": p.keys.Steps, "unchanged": p.keys.Unchanged} // any: it is only encoded
-		if !want.onlyKeys {
-			result["policy"] = shown
-		}
-		err = cmp.Or(err, e.Print(result))
+		err = cmp.Or(err, e.Print(p.Report()))
 	}
 	if err == nil && a.check && diff != "" {
 		return cli.ErrDrift
 	}
 	return err
-}
-
-func (p *planner) describe(shown []*change) (diff, summary string, rights bool) {
-	ofKeys, summary, rights := p.keys.Describe()
-	if p.want.onlyKeys {
-		return ofKeys, summary, rights
-	}
-	var b strings.Builder
-	changes, wider, kept := 0, 0, 0
-	for _, c := range shown {
-		b.WriteString(c.describe())
-		if rights = rights || c.rights(); c.Action == keep {
-			kept++
-		} else if changes++; c.Effect.wider() {
-			wider++
-		}
-	}
-	summary = fmt.Sprintf("Policy: %d to change (%d widening access), %d kept though not in the file. %s", changes, wider, kept, summary)
-	return b.String() + ofKeys, summary, rights
-}
-
-func (p *planner) carryOut(ctx context.Context, shown []*change) (err error) {
-	if p.want.onlyKeys {
-		err = p.keys.Apply(ctx)
-	} else {
-		err = run(ctx, p.changes)
-	}
-	var results []string
-	for _, c := range shown {
-		if results = append(results, c.Result); c.Detail != "" {
-			p.env.Say("%s: %s", c, c.Detail)
-		}
-	}
-	for _, c := range slices.Backward(p.changes) { // the last hidden change finishes the keys
-		if c.hidden {
-			if c.err == nil && c.Detail != "" {
-				p.keys.HoldBack(c.Detail)
-			}
-			break
-		}
-	}
-	return p.keys.SumUp(results, err, p.nextStep(err))
-}
-
-func (p *planner) nextStep(err error) string {
-	const approvals = "conclave request list; after the approvals, the same command again"
-	switch {
-	case kind.Of(err) == kind.NeedsApproval:
-		return approvals
-	case keys.StopsAll(err) || kind.Of(err) == kind.BarrierPending || errors.Is(err, context.Canceled):
-		return "the same command again: it plans only what is left"
-	case p.keys.Awaits() || slices.ContainsFunc(p.changes, func(c *change) bool { return c.Request != "" }):
-		return "fix what failed, and see " + approvals
-	}
-	return "fix what failed, and run the same command again: it plans only what is left"
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
+	"github.com/conclave-vault/conclave/cmd/internal/rulesfile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -162,7 +163,7 @@ func rulesCommand(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		text, err := formatRules(reply.GetWallet().GetRules())
+		text, err := rulesfile.Format(reply.GetWallet().GetRules())
 		if err != nil {
 			return err
 		}

@@ -57,7 +57,10 @@ func (f recoverFlags) run(e *cli.Env, cmd *cobra.Command, file string, wallets [
 			return cli.BadArgument(err.Error(), "")
 		}
 	}
-	names := converted[fsm.KeyName](slices.Compact(slices.Sorted(slices.Values(wallets))))
+	var names []fsm.KeyName
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(wallets))) {
+		names = append(names, fsm.KeyName(name))
+	}
 	paths := make([]hd.Path, len(f.paths))
 	for i, text := range f.paths {
 		if paths[i], err = hd.ParsePath(text); err != nil {

@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -11,8 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"gopkg.in/yaml.v3"
 
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/wallet"
+	"github.com/conclave-vault/conclave/cmd/internal/rulesfile"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
@@ -20,8 +19,8 @@ import (
 	wallets "github.com/conclave-vault/conclave/vault/wallet"
 )
 
-// maxFile is enough for 100,000 keys.
-const maxFile = 32 << 20
+// MaxFile is enough for 100,000 keys.
+const MaxFile = 32 << 20
 
 // file is what export writes and apply reads. A section that is nil was left out, and apply does not look at that part of the cluster.
 // The tags are for the schema.
@@ -36,7 +35,7 @@ type file struct {
 	Templates []entry     `yaml:"templates" about:"What each CA may issue."`
 	Lists     []listSpec  `yaml:"address_lists" about:"Lists of addresses that wallets allow or deny."`
 	Wallets   []rulesSpec `yaml:"wallets" about:"The rules of wallets that exist."`
-	Keys      []keys.Spec `yaml:"keys" about:"Keys, without their material."`
+	Keys      []Spec      `yaml:"keys" about:"Keys, without their material."`
 }
 
 // forms has the form of each section whose entries are messages of the API.
@@ -68,12 +67,12 @@ type listSpec struct {
 }
 
 type rulesSpec struct {
-	Name  string            `yaml:"name"`
-	Rules *wallet.RulesFile `yaml:"rules"`
+	Name  string          `yaml:"name"`
+	Rules *rulesfile.File `yaml:"rules"`
 }
 
-// policy is a file that was checked as far as that is possible without a cluster. Its sections are nil where the file's are.
-type policy struct {
+// File is a file that was checked as far as that is possible without a cluster. Its sections are nil where the file's are.
+type File struct {
 	onlyKeys            bool
 	classes             []*vaultpb.Class
 	groups              []groupSpec
@@ -83,23 +82,24 @@ type policy struct {
 	templates           []*vaultpb.SetTemplateRequest
 	lists               []listSpec
 	wallets             []*vaultpb.SetWalletRulesRequest
-	keys                []keys.Spec
+	keys                []Spec
 }
 
-func parse(text []byte) (*policy, error) {
+// Parse reads a file, and checks what can be checked without a cluster.
+func Parse(text []byte) (*File, error) {
 	var f file
 	err := yamlfile.Decode(text, &f, yamlfile.Options{})
 	if yamlfile.TooLarge(err) {
-		specs, err := keys.ParseSpecs(text)
+		specs, err := parseSpecs(text)
 		if err != nil {
 			err = fmt.Errorf("%w (a file of this size can have only keys)", err)
 		}
-		return &policy{onlyKeys: true, keys: specs}, err
+		return &File{onlyKeys: true, keys: specs}, err
 	}
 	if err != nil && !errors.Is(err, yamlfile.ErrDocuments) {
 		return nil, err
 	}
-	p := &policy{groups: f.Groups, lists: f.Lists, keys: f.Keys}
+	p := &File{groups: f.Groups, lists: f.Lists, keys: f.Keys}
 	p.onlyKeys = f.Classes == nil && f.Groups == nil && f.Providers == nil && f.External == nil && f.Approvals == nil && f.Denies == nil &&
 		f.Grants == nil && f.Templates == nil && f.Lists == nil && f.Wallets == nil
 	if p.onlyKeys && f.Keys == nil {
@@ -116,7 +116,7 @@ func parse(text []byte) (*policy, error) {
 		readSection("templates", f.Templates, &p.templates, names{}, func(t *vaultpb.SetTemplateRequest) (string, error) {
 			return templateName(t.GetName(), t.GetTemplate()), fsm.ValidKeyName(t.GetName())
 		}),
-		validGroups(f.Groups), validLists(f.Lists), p.readWallets(f.Wallets), keys.ValidSpecs(f.Keys),
+		validGroups(f.Groups), validLists(f.Lists), p.readWallets(f.Wallets), validSpecs(f.Keys),
 	)
 }
 
@@ -267,7 +267,7 @@ func validLists(all []listSpec) error {
 	return nil
 }
 
-func (p *policy) readWallets(all []rulesSpec) error {
+func (p *File) readWallets(all []rulesSpec) error {
 	seen := names{}
 	for i, w := range all {
 		var rules *vaultpb.WalletRules

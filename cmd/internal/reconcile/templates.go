@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -6,13 +6,12 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-func (p *planner) planTemplates(ctx context.Context) error {
+func (p *Plan) planTemplates(ctx context.Context) error {
 	if p.want.templates == nil {
 		return nil
 	}
@@ -40,10 +39,10 @@ func (p *planner) planTemplates(ctx context.Context) error {
 }
 
 // setTemplate treats any change as one that may widen, because the cluster cannot compare two templates either.
-func (p *planner) setTemplate(ctx context.Context, ca *vaultpb.Issuer, given *vaultpb.SetTemplateRequest) error {
+func (p *Plan) setTemplate(ctx context.Context, ca *vaultpb.Issuer, given *vaultpb.SetTemplateRequest) error {
 	key, name := given.GetName(), templateName(given.GetName(), given.GetTemplate())
 	issues, className := "", ""
-	if i := slices.IndexFunc(p.want.keys, func(k keys.Spec) bool { return k.Name == key }); i >= 0 {
+	if i := slices.IndexFunc(p.want.keys, func(k Spec) bool { return k.Name == key }); i >= 0 {
 		issues, className = p.want.keys[i].Issuer()
 	}
 	var needs []string

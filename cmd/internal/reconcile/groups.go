@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -7,21 +7,21 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // needsOf returns the groups and authorities that a change depends on. It refuses names that neither the cluster nor the file has.
-func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ error) {
+func (p *Plan) needsOf(groups []string, people ...string) (needs []string, _ error) {
 	groups = slices.Clone(groups)
 	for _, text := range people {
 		who := fsm.ShortName(text)
 		if name := who.Authority(); name != "" {
 			all, err := p.has.authorities()
 			if err == nil && cmp.Or(named(all, name), named(p.want.providers, name), named(p.want.external, name)) == nil {
-				return nil, cli.BadArgument(fmt.Sprintf("%s: neither the cluster nor the file has a provider or external CA %s", who, name), "")
+				return nil, badArgument(fmt.Sprintf("%s: neither the cluster nor the file has a provider or external CA %s", who, name), "")
 			} else if err := unlessDenied(err); err != nil {
 				return nil, err
 			}
@@ -35,7 +35,7 @@ func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ 
 	for _, name := range groups {
 		all, err := p.has.groups()
 		if err == nil && name != fsm.CustodiansGroup && cmp.Or(groupNamed(all, name), groupNamed(p.want.groups, name)) == nil {
-			return nil, cli.BadArgument("neither the cluster nor the file has a group "+name, "")
+			return nil, badArgument("neither the cluster nor the file has a group "+name, "")
 		} else if err := unlessDenied(err); err != nil {
 			return nil, err
 		}
@@ -46,13 +46,13 @@ func (p *planner) needsOf(groups []string, people ...string) (needs []string, _ 
 
 // checkName refuses an identity that the cluster has never had. The cluster forgets expired credentials but not their names, so only a
 // trial can tell. Any other refusal of the trial says nothing about the name.
-func (p *planner) checkName(who fsm.Who) error {
+func (p *Plan) checkName(who fsm.Who) error {
 	if p.checked[string(who)] {
 		return nil
 	}
 	p.checked[string(who)] = true
 	holders, err := p.has.holders()
-	if err != nil || slices.Contains(holders, string(who)) {
+	if err != nil || holders[string(who)] {
 		return unlessDenied(err)
 	}
 	if err := p.has.tryName(who); kind.Of(err) == kind.NotFound {
@@ -64,7 +64,7 @@ func (p *planner) checkName(who fsm.Who) error {
 // standing says which groups give their members something, and which are denied something.
 type standing struct{ gives, denied names }
 
-func (p *planner) standing() (standing, error) {
+func (p *Plan) standing() (standing, error) {
 	s := standing{names{}, names{}}
 	rules, errRules := p.has.rules()
 	approvals, errApprovals := p.has.approvals()
@@ -90,7 +90,7 @@ func (p *planner) standing() (standing, error) {
 	return s, cmp.Or(errRules, unlessDenied(errApprovals), errClasses, unlessDenied(errWallets))
 }
 
-func (p *planner) planGroups(ctx context.Context) error {
+func (p *Plan) planGroups(ctx context.Context) error {
 	if p.want.groups == nil {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (p *planner) planGroups(ctx context.Context) error {
 		return err
 	}
 	for _, want := range p.want.groups {
-		if err := cmp.Or(cli.OwnNames(ctx, p.client, want.Members...), p.addMembers(s, groupNamed(all, want.Name), want)); err != nil {
+		if err := cmp.Or(lookup.OwnNames(ctx, p.client, want.Members...), p.addMembers(s, groupNamed(all, want.Name), want)); err != nil {
 			return fmt.Errorf("group %s: %w", want.Name, err)
 		}
 	}
@@ -113,7 +113,7 @@ func (p *planner) planGroups(ctx context.Context) error {
 	return nil
 }
 
-func (p *planner) changeGroup(req *vaultpb.ChangeGroupRequest) func(context.Context) error {
+func (p *Plan) changeGroup(req *vaultpb.ChangeGroupRequest) func(context.Context) error {
 	return p.sends(func(ctx context.Context, reason string) error {
 		req.Reason = reason
 		return errOf(p.client.ChangeGroup(ctx, req))
@@ -121,7 +121,7 @@ func (p *planner) changeGroup(req *vaultpb.ChangeGroupRequest) func(context.Cont
 }
 
 // addMembers has no effect on a group that nothing names yet. The grants and rules that will name it have their own lines.
-func (p *planner) addMembers(s standing, have *groupSpec, want groupSpec) error {
+func (p *Plan) addMembers(s standing, have *groupSpec, want groupSpec) error {
 	action := update
 	if have == nil {
 		have, action = &groupSpec{}, create
@@ -141,7 +141,7 @@ func (p *planner) addMembers(s standing, have *groupSpec, want groupSpec) error 
 	return err
 }
 
-func (p *planner) removeMembers(s standing, have groupSpec, want *groupSpec) {
+func (p *Plan) removeMembers(s standing, have groupSpec, want *groupSpec) {
 	leave := slices.DeleteFunc(slices.Clone(have.Members), func(who string) bool {
 		return slices.ContainsFunc(want.Members, func(member string) bool { return memberName(member) == who })
 	})

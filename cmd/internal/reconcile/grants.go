@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -11,9 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -54,19 +52,19 @@ func kindOfRule(g *vaultpb.Grant) string {
 	return ofGrant
 }
 
-func (p *planner) changeGrants(add []*vaultpb.Grant, remove ...string) func(context.Context) error {
+func (p *Plan) changeGrants(add []*vaultpb.Grant, remove ...string) func(context.Context) error {
 	return p.sends(func(ctx context.Context, reason string) error {
 		reply, err := p.client.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: add, Remove: remove, Reason: reason})
 		for _, g := range reply.GetItems() {
 			if g.GetOrphaned() != "" && !g.GetDeny() { // a deny comes before the keys that it is for
-				p.env.Say("warning: grant %s: %s", ruleText(g), g.GetOrphaned())
+				p.Say("warning: grant %s: %s", ruleText(g), g.GetOrphaned())
 			}
 		}
 		return err
 	})
 }
 
-func (p *planner) planRules(ctx context.Context) error {
+func (p *Plan) planRules(ctx context.Context) error {
 	if p.want.grants == nil && p.want.denies == nil {
 		return nil
 	}
@@ -96,8 +94,8 @@ func (p *planner) planRules(ctx context.Context) error {
 		delete(extra, have.GetId())
 		p.updateRule(have, want)
 	}
-	pruned := slices.DeleteFunc(slices.Clone(all), func(g *vaultpb.Grant) bool { return !p.prune || g.GetDeny() || extra[g.GetId()] == nil })
-	if err := cmp.Or(cli.OwnNames(ctx, p.client, people...), p.addRules(fresh, pruned), p.warnOfGaps(fresh, pruned)); err != nil {
+	pruned := slices.DeleteFunc(slices.Clone(all), func(g *vaultpb.Grant) bool { return !p.Prune || g.GetDeny() || extra[g.GetId()] == nil })
+	if err := cmp.Or(lookup.OwnNames(ctx, p.client, people...), p.addRules(fresh, pruned), p.warnOfGaps(fresh, pruned)); err != nil {
 		return err
 	}
 	p.warnOfEmptyPaths(ctx, fresh)
@@ -116,7 +114,7 @@ func (p *planner) planRules(ctx context.Context) error {
 }
 
 // updateRule replaces a rule in one command, if the file gives it another owner or review period.
-func (p *planner) updateRule(have, want *vaultpb.Grant) {
+func (p *Plan) updateRule(have, want *vaultpb.Grant) {
 	next := proto.CloneOf(have)
 	next.Owner = cmp.Or(string(fsm.ShortName(want.GetOwner())), have.GetOwner())
 	if want.GetReviewAfter().AsDuration() != 0 {
@@ -130,7 +128,7 @@ func (p *planner) updateRule(have, want *vaultpb.Grant) {
 
 // addRules adds each deny by itself, so that a wrong one stops no other. The grants of one identity or group go into one command, so
 // that approvers get one request for them. That command is the same in a later run, whatever else has been done by then.
-func (p *planner) addRules(fresh, pruned []*vaultpb.Grant) error {
+func (p *Plan) addRules(fresh, pruned []*vaultpb.Grant) error {
 	batches, needsOf := map[string][]*vaultpb.Grant{}, map[*vaultpb.Grant][]string{}
 	for _, g := range fresh {
 		needs, err := p.needsOfRule(g)
@@ -138,7 +136,7 @@ func (p *planner) addRules(fresh, pruned []*vaultpb.Grant) error {
 		case err != nil:
 			return fmt.Errorf("%s %s: %w", kindOfRule(g), ruleText(g), err)
 		case p.staysEmpty(who):
-			p.env.Say("warning: %s %s is left out, because a group without members cannot be created", kindOfRule(g), ruleText(g))
+			p.Say("warning: %s %s is left out, because a group without members cannot be created", kindOfRule(g), ruleText(g))
 		case g.GetDeny():
 			p.add(ofDeny, g.GetId(), create, restricts, p.changeGrants([]*vaultpb.Grant{g})).note("rule", ruleText(g)).need(needs...)
 		default:
@@ -153,7 +151,7 @@ func (p *planner) addRules(fresh, pruned []*vaultpb.Grant) error {
 			}
 			c := p.add(ofGrant, "to "+who, create, neutral, p.changeGrants(rest[:n]))
 			for _, g := range rest[:n] {
-				line := keys.Difference{Field: "rule", Change: ruleText(g), Rights: true}
+				line := Difference{Field: "rule", Change: ruleText(g), Rights: true}
 				if i := slices.IndexFunc(pruned, func(old *vaultpb.Grant) bool { return covers(ruleOf(old), ruleOf(g)) }); i >= 0 {
 					line.Change += " (narrows " + pruned[i].GetId() + ")"
 				} else {
@@ -188,7 +186,7 @@ func every[T any](all []T, holds func(T) bool) bool {
 }
 
 // warnOfGaps names the grants that are removed before their replacements can be approved.
-func (p *planner) warnOfGaps(fresh, pruned []*vaultpb.Grant) error {
+func (p *Plan) warnOfGaps(fresh, pruned []*vaultpb.Grant) error {
 	for _, old := range pruned {
 		if !slices.ContainsFunc(fresh, func(g *vaultpb.Grant) bool {
 			return !g.GetDeny() && ruleOf(g).Who == ruleOf(old).Who && ruleOf(g).Scope.Overlaps(ruleOf(old).Scope)
@@ -199,14 +197,14 @@ func (p *planner) warnOfGaps(fresh, pruned []*vaultpb.Grant) error {
 		if ruleFor(slices.Concat(rules, p.want.approvals), "grant") == nil {
 			return unlessDenied(err)
 		}
-		p.env.Say("warning: %s loses grant %s at once, and its replacement waits for approval; "+
+		p.Say("warning: %s loses grant %s at once, and its replacement waits for approval; "+
 			"to avoid the gap, apply without --prune first", old.GetWho(), old.GetId())
 	}
 	return nil
 }
 
 // warnOfEmptyPaths names the paths of new denies that have no key, in the cluster or in the file. needsOfRule has checked the classes.
-func (p *planner) warnOfEmptyPaths(ctx context.Context, fresh []*vaultpb.Grant) {
+func (p *Plan) warnOfEmptyPaths(ctx context.Context, fresh []*vaultpb.Grant) {
 	seen := names{string(fsm.Everything): true}
 	for _, g := range fresh {
 		scope := fsm.Scope(g.GetPath())
@@ -214,13 +212,13 @@ func (p *planner) warnOfEmptyPaths(ctx context.Context, fresh []*vaultpb.Grant) 
 			continue
 		}
 		seen[g.GetPath()] = true
-		if !slices.ContainsFunc(p.want.keys, func(k keys.Spec) bool { return scope.Contains(fsm.Scope(k.Name)) }) {
-			impact.Reach{Env: p.env, Client: p.client}.DeniedKeys(ctx, g.GetPath())
+		if !slices.ContainsFunc(p.want.keys, func(k Spec) bool { return scope.Contains(fsm.Scope(k.Name)) }) {
+			p.Host.WarnOfEmptyPath(ctx, g.GetPath())
 		}
 	}
 }
 
-func (p *planner) needsOfRule(g *vaultpb.Grant) ([]string, error) {
+func (p *Plan) needsOfRule(g *vaultpb.Grant) ([]string, error) {
 	needs, err := p.needsOf(nil, g.GetWho())
 	name, byClass := fsm.Scope(g.GetPath()).Class()
 	if err != nil || !byClass {
@@ -228,13 +226,13 @@ func (p *planner) needsOfRule(g *vaultpb.Grant) ([]string, error) {
 	}
 	class, err := p.classNamed(name)
 	if err == nil && class == nil {
-		err = cli.BadArgument("neither the cluster nor the file has a class "+name, "")
+		err = badArgument("neither the cluster nor the file has a class "+name, "")
 	}
 	return append(needs, subject(ofClass, name)), err
 }
 
 // staysEmpty reports whether who is a group that the cluster lacks, and that has no members in the file. Its rules apply to nobody.
-func (p *planner) staysEmpty(who string) bool {
+func (p *Plan) staysEmpty(who string) bool {
 	name, isGroup := strings.CutPrefix(who, "@")
 	if want := groupNamed(p.want.groups, name); !isGroup || want == nil || len(want.Members) > 0 {
 		return false

@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"encoding/json"
@@ -14,6 +14,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -80,9 +81,9 @@ func conforms(t *testing.T, text []byte) error {
 	return resolved.Validate(instance)
 }
 
-func encoded(t *testing.T, section string, entry cli.Object) (f file, text []byte) {
+func encoded(t *testing.T, section string, entry document.Object) (f file, text []byte) {
 	t.Helper()
-	text, err := cli.EncodeYAML(cli.Object{}.With(section, []any{entry}))
+	text, err := cli.EncodeYAML(document.Object{}.With(section, []any{entry}))
 	if err == nil {
 		err = yamlfile.Decode(text, &f, yamlfile.Options{})
 	}
@@ -131,7 +132,7 @@ func TestEveryFieldOfAWalletsRulesIsCarried(t *testing.T) {
 func TestAClassIsReadAsClassGetPrintsIt(t *testing.T) {
 	class := &vaultpb.Class{Name: "gold", Lease: "leased", UsageLog: "durable", MinDestroyWait: durationpb.New(48 * time.Hour), Keys: 3}
 	_, text := encoded(t, "classes", cli.Message(class.ProtoReflect()).With("index", 9))
-	if p, err := parse(text); err != nil || len(differences(classForm, class, p.classes[0])) > 0 || conforms(t, text) != nil {
+	if p, err := Parse(text); err != nil || len(differences(classForm, class, p.classes[0])) > 0 || conforms(t, text) != nil {
 		t.Errorf("%s: %v, %v", text, err, conforms(t, text))
 	}
 }
@@ -161,7 +162,7 @@ var badFiles = map[string]struct {
 
 func TestFilesAreReadStrictly(t *testing.T) {
 	for text, want := range badFiles {
-		if _, err := parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want.says) {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want.says) {
 			t.Errorf("%q: %v, want %q", text, err, want.says)
 		}
 		if want.shape && conforms(t, []byte(text)) == nil {
@@ -184,5 +185,5 @@ func FuzzFilesNeverPanic(f *testing.F) {
 	for text := range badFiles {
 		f.Add([]byte(text))
 	}
-	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = parse(text) })
+	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = Parse(text) })
 }

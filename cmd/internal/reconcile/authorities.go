@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -30,7 +29,7 @@ func sectionOf(a *vaultpb.ForeignAuthority) (section, of string) {
 	return "external_cas", ofExternal
 }
 
-func (p *planner) planAuthorities(context.Context) error {
+func (p *Plan) planAuthorities(context.Context) error {
 	if p.want.providers == nil && p.want.external == nil {
 		return nil
 	}
@@ -71,7 +70,7 @@ func returningCommand(of, name string) string {
 }
 
 // trust treats any change as one that may widen, because the people whom two rules admit cannot be compared.
-func (p *planner) trust(have, want *vaultpb.ForeignAuthority) error {
+func (p *Plan) trust(have, want *vaultpb.ForeignAuthority) error {
 	section, of := sectionOf(want)
 	action, e := create, widens
 	if have != nil {
@@ -113,7 +112,7 @@ func (p *planner) trust(have, want *vaultpb.ForeignAuthority) error {
 }
 
 // withSecrets returns what is sent. The cluster keeps no secret of a provider that is replaced, so each must be given again.
-func (p *planner) withSecrets(want *vaultpb.ForeignAuthority) (*vaultpb.ForeignAuthority, error) {
+func (p *Plan) withSecrets(want *vaultpb.ForeignAuthority) (*vaultpb.ForeignAuthority, error) {
 	sent := proto.CloneOf(want)
 	if sent.Denied = nil; sent.GetProvider() == nil || p.DryRun {
 		return sent, nil
@@ -124,10 +123,10 @@ func (p *planner) withSecrets(want *vaultpb.ForeignAuthority) (*vaultpb.ForeignA
 			continue
 		}
 		file := want.GetName() + "." + name
-		if p.secrets == "" {
+		if p.Secrets == "" {
 			return nil, fmt.Errorf("it has a secret that must be given: pass --secrets DIR, with the file %s in that directory", file)
 		}
-		secret, err := access.ReadProviderSecret(p.env, filepath.Join(p.secrets, file))
+		secret, err := p.Host.ReadSecret(filepath.Join(p.Secrets, file))
 		if err != nil {
 			return nil, err
 		}
@@ -136,7 +135,7 @@ func (p *planner) withSecrets(want *vaultpb.ForeignAuthority) (*vaultpb.ForeignA
 	return sent, nil
 }
 
-func (p *planner) planDenials(have, want *vaultpb.ForeignAuthority) {
+func (p *Plan) planDenials(have, want *vaultpb.ForeignAuthority) {
 	name := want.GetName()
 	_, of := sectionOf(want)
 	lacks := func(a *vaultpb.ForeignAuthority, d *vaultpb.Denial) bool {

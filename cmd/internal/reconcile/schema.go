@@ -1,6 +1,7 @@
-package policy
+package reconcile
 
 import (
+	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -8,8 +9,6 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"gopkg.in/yaml.v3"
-
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 )
 
 // schema is the part of JSON Schema (draft 7, which editors know best) that describes a file.
@@ -56,7 +55,7 @@ func object(required ...string) *schema {
 }
 
 var requiredOf = map[reflect.Type][]string{
-	reflect.TypeFor[keys.Spec](): {"name", "algorithm"},
+	reflect.TypeFor[Spec]():      {"name", "algorithm"},
 	reflect.TypeFor[groupSpec](): {"name", "members"},
 	reflect.TypeFor[listSpec]():  {"name", "kind", "chain"},
 	reflect.TypeFor[rulesSpec](): {"name", "rules"},
@@ -127,3 +126,6 @@ func (f form) schema() *schema {
 	}
 	return s
 }
+
+// Schema returns the JSON Schema of a file.
+func Schema() ([]byte, error) { return json.MarshalIndent(fileSchema(), "", "  ") }

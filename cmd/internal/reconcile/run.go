@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -34,10 +34,10 @@ func run(ctx context.Context, changes []*change) error {
 			break
 		}
 		r.stage(ctx, true, effects...)
-		holds = r.first(func(c *change) bool { return c.Effect == effects[0] && c.Action != keep && c.Result != keys.Done })
+		holds = r.first(func(c *change) bool { return c.Effect == effects[0] && c.Action != keep && c.Result != keybatch.Done })
 	}
 	for _, c := range changes {
-		if c.Result == keys.Open && c.Detail == "" && holds != nil {
+		if c.Result == keybatch.Open && c.Detail == "" && holds != nil {
 			c.Detail = "held back until " + holds.String() + " is in force"
 		}
 	}
@@ -68,12 +68,12 @@ func (r *runner) attempt(ctx context.Context, c *change, mayWiden bool) {
 	var awaited *change
 	for _, what := range c.needs {
 		for _, other := range r.providers[what] {
-			if r.attempt(ctx, other, mayWiden); other.Result != keys.Done && !other.busy {
+			if r.attempt(ctx, other, mayWiden); other.Result != keybatch.Done && !other.busy {
 				awaited = cmp.Or(awaited, other)
 			}
 		}
 	}
-	if r.stopped = cmp.Or(r.stopped, cli.Interrupted(ctx.Err())); r.stopped != nil {
+	if r.stopped = cmp.Or(r.stopped, keybatch.Interrupted(ctx)); r.stopped != nil {
 		return
 	}
 	// What does not widen is tried anyway. The cluster often accepts it, as it does a deny for a group whose new member is not approved yet.
@@ -89,16 +89,16 @@ func (r *runner) attempt(ctx context.Context, c *change, mayWiden bool) {
 }
 
 func (r *runner) record(c *change, err error) {
-	c.tried, c.err, c.Result, c.Detail = true, err, keys.Done, ""
+	c.tried, c.err, c.Result, c.Detail = true, err, keybatch.Done, ""
 	if err == nil {
 		return
 	}
-	c.Result, c.Detail, c.Request = keys.Failed, cli.OneLine(err.Error()), kind.Metadata(err)[kind.MetaRequest]
-	if keys.StopsAll(err) {
+	c.Result, c.Detail, c.Request = keybatch.Failed, document.OneLine(err.Error()), kind.Metadata(err)[kind.MetaRequest]
+	if keybatch.StopsAll(err) {
 		r.stopped = err
 	}
 	if r.stopped != nil || kind.Of(err) == kind.NeedsApproval || kind.Of(err) == kind.BarrierPending {
-		c.Result = keys.Open
+		c.Result = keybatch.Open
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *runner) outcome() error {
 		r.first(func(c *change) bool { return c.err != nil && kind.Of(c.err) != kind.NeedsApproval }),
 		r.first(func(c *change) bool { return c.err != nil }),
 	)
-	switch open := r.first(func(c *change) bool { return c.Result == keys.Open }); {
+	switch open := r.first(func(c *change) bool { return c.Result == keybatch.Open }); {
 	case r.stopped != nil:
 		return r.stopped
 	case worst != nil && worst.hidden:

@@ -1,53 +1,30 @@
-package keys
+package reconcile
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
-	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// Applier makes keys what a manifest says.
-type Applier struct {
-	batch
-	Reason               string
-	DryRun, ChangeRights bool
-	Policy               *Policy // nil: the file has only keys
-
-	client    *client.Client
-	classes   map[string]*vaultpb.Class // as they will be
-	grants    func() (*vaultpb.ListGrantsReply, error)
-	lockdowns func() ([]*vaultpb.Lockdown, error)
-}
-
-// Policy is what the other sections of a file mean for its keys.
-type Policy struct {
-	// Classes are those that the file creates or changes.
-	Classes map[string]*vaultpb.Class
-	// MayLeave reports whether a key may move out of the class that a deny rule names.
-	MayLeave func(deny *vaultpb.Grant) bool
-}
+type keyResult = keybatch.Result
 
 // step is the plan for one key, and then its result.
 type step struct {
@@ -55,14 +32,14 @@ type step struct {
 	Action  string       `json:"action"` // create or update
 	Changes []Difference `json:"changes"`
 
-	want  keySpec
-	have  *keySpec                  // nil: the key does not exist
+	want  Spec
+	have  *Spec                     // nil: the key does not exist
 	edit  *vaultpb.UpdateKeyRequest // all changes but class and limit
 	still []*vaultpb.StillAdmitted
 	doubt string // why the key may not be the one that is meant
 
 	missing   error        // it does not exist, and apply cannot create it
-	first     *keySpec     // the part of want that only restricts, until it is written; nil: there is none
+	first     *Spec        // the part of want that only restricts, until it is written; nil: there is none
 	unchecked bool         // its new class was not in the cluster when the plan was made
 	written   *vaultpb.Key // as write left it
 	locked    bool         // a lockdown covers it
@@ -70,9 +47,7 @@ type step struct {
 }
 
 // Difference is one line of a plan.
-type Difference = difference
-
-type difference struct {
+type Difference struct {
 	Field  string `json:"field"`
 	Change string `json:"change"`
 	Rights bool   `json:"rights"` // it changes who may do what with a key that exists
@@ -83,7 +58,7 @@ type difference struct {
 const WidensMark = " (widens access)"
 
 // String is the line as a plan shows it, below the name of what changes.
-func (d difference) String() string {
+func (d Difference) String() string {
 	mark, end := " ", ""
 	if d.Rights {
 		mark = "!"
@@ -91,45 +66,33 @@ func (d difference) String() string {
 	if d.Widens {
 		end = WidensMark
 	}
-	return fmt.Sprintf("  %s %s: %s%s\n", mark, d.Field, cli.OneLine(d.Change), end)
+	return fmt.Sprintf("  %s %s: %s%s\n", mark, d.Field, document.OneLine(d.Change), end)
 }
 
-// plan returns a step for each key that differs from its description. It writes nothing.
-func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
-	if err := catchUp(ctx, a.client); err != nil {
+// compareKeys returns a step for each key that differs from its description. It writes nothing.
+func (p *Plan) compareKeys(ctx context.Context, specs []Spec) ([]*step, error) {
+	if err := keybatch.CatchUp(ctx, p.client); err != nil {
 		return nil, err
 	}
-	classes, err := a.client.ListClasses(ctx, &vaultpb.ListClassesRequest{})
-	if err != nil {
+	if _, err := p.has.classes(); err != nil {
 		return nil, err
 	}
-	a.classes = map[string]*vaultpb.Class{}
-	for _, class := range classes.GetItems() {
-		a.classes[class.GetName()] = class
-	}
-	if a.Policy != nil {
-		maps.Copy(a.classes, a.Policy.Classes)
-	}
-	a.grants = sync.OnceValues(func() (*vaultpb.ListGrantsReply, error) {
-		return impact.AllGrants(ctx, a.client, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
-	})
-	a.lockdowns = sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, a.client) })
 	var users []string
-	steps := make([]*step, len(m.Keys))
-	for i, want := range m.Keys {
+	steps := make([]*step, len(specs))
+	for i, want := range specs {
 		steps[i], users = &step{keyResult: keyResult{Name: want.Name}, want: want}, append(users, want.Users...)
 	}
-	if err := cli.OwnNames(ctx, a.client, users...); err != nil {
+	if err := lookup.OwnNames(ctx, p.client, users...); err != nil {
 		return nil, err
 	}
 	slices.Sort(users)
-	if a.Policy == nil { // else the file may bring the providers
-		warnOfStrangers(a.env, ctx, a.client, []*vaultpb.Label{usersLabel(slices.Compact(users))})
+	if p.want.onlyKeys { // else the file may bring the providers
+		p.Host.WarnOfUsers(ctx, usersLabel(slices.Compact(users)))
 	}
-	err = a.each(ctx, len(steps), func(i int) error { return steps[i].record(resultOpen, "", a.planKey(ctx, steps[i])) })
-	a.sayFailures(steps)
-	if err == nil && (a.Policy != nil || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
-		err = a.noteLockdowns()
+	err := p.Each(ctx, len(steps), func(i int) error { return steps[i].Record(keybatch.Open, "", p.planKey(ctx, steps[i])) })
+	p.sayFailures(steps)
+	if err == nil && (!p.want.onlyKeys || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
+		err = p.noteLockdowns()
 	}
 	var assigned []string
 	for _, s := range steps {
@@ -137,39 +100,36 @@ func (a *Applier) plan(ctx context.Context, m manifest) ([]*step, error) {
 			assigned = append(assigned, *s.want.Class)
 		}
 		if s.doubt != "" {
-			a.env.Say("warning: %s", s.doubt)
+			p.Say("warning: %s", s.doubt)
 		}
 	}
 	if err == nil {
-		a.warnOfDependants(ctx, steps)
-		a.env.WarnOfBoundary(ctx, a.client, assigned...)
+		p.warnOfDependants(ctx, steps)
+		p.Host.WarnOfBoundary(ctx, assigned)
 	}
 	return slices.DeleteFunc(steps, func(s *step) bool { return len(s.Changes) == 0 && s.missing == nil }), err
 }
 
 // warnOfDependants says what depends on the keys that get another class or a tighter limit, or that can no longer be exported.
-func (a *Applier) warnOfDependants(ctx context.Context, steps []*step) {
-	ctx, cancel := context.WithTimeout(ctx, advice.ManyPatience)
-	defer cancel()
-	var all advice.Dependants
+func (p *Plan) warnOfDependants(ctx context.Context, steps []*step) {
+	var narrowed []string
 	for _, s := range steps {
 		if s.have == nil {
 			continue
 		}
 		limited := differs(s.have.Limit, s.want.Limit) && !s.want.Limit.looser(s.have.Limit)
 		if limited || differs(s.have.Class, s.want.Class) || differs(s.have.Exportable, s.want.Exportable) {
-			one := impact.OfKey(ctx, a.client, s.Name, 0)
-			all.Items, all.Err = append(all.Items, one.Items...), cmp.Or(all.Err, one.Err)
+			narrowed = append(narrowed, s.Name)
 		}
 	}
-	impact.Warn(a.env, all)
+	p.Host.WarnOfKeys(ctx, narrowed)
 }
 
 // sayFailures lists the keys that failed. A single one is named by the command's error.
-func (a *Applier) sayFailures(steps []*step) {
-	if failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return s.Result != resultFailed }); len(failed) > 1 {
+func (p *Plan) sayFailures(steps []*step) {
+	if failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return s.Result != keybatch.Failed }); len(failed) > 1 {
 		for _, s := range failed {
-			a.env.Say("%s: %s", s.Name, s.Detail)
+			p.Say("%s: %s", s.Name, s.Detail)
 		}
 	}
 }
@@ -177,24 +137,24 @@ func (a *Applier) sayFailures(steps []*step) {
 func conflict(why string) error { return kind.New(kind.Conflict, why, nil) }
 
 // lacks stops a file of keys. It does not stop a policy, because a wallet needs the policy's groups and lists before it can be created.
-func (a *Applier) lacks(s *step, why string) error {
-	if a.Policy == nil {
+func (p *Plan) lacks(s *step, why string) error {
+	if p.want.onlyKeys {
 		return conflict(why)
 	}
 	s.missing = conflict(why)
 	return nil
 }
 
-func (a *Applier) planKey(ctx context.Context, s *step) error {
-	reply, err := a.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name})
-	have, want := specOf(reply.GetKey()), &s.want
+func (p *Plan) planKey(ctx context.Context, s *step) error {
+	reply, err := p.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name})
+	have, want := SpecOf(reply.GetKey()), &s.want
 	switch {
 	case kind.Of(err) == kind.NotFound && !want.kind().Applied:
-		return a.lacks(s, cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
+		return p.lacks(s, cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
 	case kind.Of(err) == kind.NotFound && want.Imported && want.kind().Marks.Derivation != fsm.DerivationNone:
-		return a.lacks(s, "it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
+		return p.lacks(s, "it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
 	case kind.Of(err) == kind.NotFound && want.Imported:
-		return a.lacks(s, "it is marked as imported, so it cannot be generated: run conclave key import first")
+		return p.lacks(s, "it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
 		s.Action, want.Class = "create", cmp.Or(want.Class, new(fsm.ClassStandard))
 	case err != nil:
@@ -218,10 +178,10 @@ func (a *Applier) planKey(ctx context.Context, s *step) error {
 	default:
 		s.Action, s.have, s.locked = "update", &have, reply.GetKey().GetLockdown() != ""
 		if want.Labels != nil && have.Labels[transit.DerivedLabel] == "true" && want.Labels[transit.DerivedLabel] != "true" {
-			a.env.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
+			p.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
 		}
 		if doubts := want.doubts(reply.GetKey()); doubts != "" {
-			if who, err := ca.StrangerBehind(ctx, a.client, reply.GetKey()); err != nil {
+			if who, err := lookup.StrangerBehind(ctx, p.client, reply.GetKey()); err != nil {
 				return err
 			} else if who != "" {
 				s.doubt = fmt.Sprintf("%s was made by %s: %s", s.Name, who, doubts)
@@ -229,22 +189,22 @@ func (a *Applier) planKey(ctx context.Context, s *step) error {
 		}
 	}
 	name := *cmp.Or(want.Class, have.Class)
-	switch class := a.classes[name]; {
+	switch class := p.class(name); {
 	case class == nil:
-		return cli.BadArgument(fmt.Sprintf("there is no class %.40q", name), "conclave class list")
+		return badArgument(fmt.Sprintf("there is no class %.40q", name), "conclave class list")
 	case !class.GetExport() && *cmp.Or(want.Exportable, new(false)):
 		return conflict("class " + name + " allows no export: write exportable: false")
 	case class.GetExact() && want.Limit != nil: // else the key would differ from the file for ever
 		want.Limit.Exact = true
 	}
 	s.compare(have)
-	switch misfit := want.fits(a.classes[name]); {
+	switch misfit := want.fits(p.class(name)); {
 	case len(s.Changes) == 0:
-		return awaitForce(ctx, a.client, reply.GetKey())
+		return keybatch.AwaitForce(ctx, p.client, reply.GetKey())
 	case fsm.KeyName(s.Name).Own():
 		return kind.New(kind.Denied, "keys below "+fsm.OwnKeys+" are reserved for the cluster: remove it from the file", nil)
 	case errors.Is(misfit, fsm.ErrInvalid):
-		return cli.BadArgument(misfit.Error(), "")
+		return badArgument(misfit.Error(), "")
 	case misfit != nil:
 		return conflict(misfit.Error())
 	case s.have == nil:
@@ -252,44 +212,44 @@ func (a *Applier) planKey(ctx context.Context, s *step) error {
 	case !differs(have.Class, want.Class):
 		s.first = s.restrictions(false)
 	default:
-		if err := a.planMove(ctx, s); err != nil {
+		if err := p.planMove(ctx, s); err != nil {
 			return err
 		}
 	}
-	return a.planLockdowns(s, reply.GetKey())
+	return p.planLockdowns(s, reply.GetKey())
 }
 
 // planMove plans the move of a key to another class.
-func (a *Applier) planMove(ctx context.Context, s *step) (err error) {
+func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 	from, to := *s.have.Class, *s.want.Class
 	var check *vaultpb.CheckClassReply
-	if s.unchecked = a.Policy != nil && a.Policy.Classes[to] != nil; s.unchecked {
-		is, was := api.ClassOf(a.classes[to]), api.ClassOf(a.classes[from])
+	if s.unchecked = p.classes[to] != nil; s.unchecked {
+		is, was := api.ClassOf(p.class(to)), api.ClassOf(p.class(from))
 		check = &vaultpb.CheckClassReply{Raised: fsm.Raised(is, was), Lowered: fsm.Lowered(is, was)}
-	} else if check, err = a.checkMove(ctx, s); err != nil {
+	} else if check, err = p.checkMove(ctx, s); err != nil {
 		return err
 	}
 	lowered := check.GetLowered()
 	guarded := len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) > 0
 	switch {
-	case guarded && a.Policy == nil && (a.DryRun || !a.ChangeRights):
+	case guarded && p.want.onlyKeys && (p.DryRun || !p.ChangeRights):
 		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+s.seeMove(), nil)
 	case len(check.GetBreaks())+len(check.GetFollows()) > 0:
 		return s.errByHand()
-	case len(lowered) > 0 && !guarded && a.Reason == "" && !a.DryRun:
-		return cli.BadArgument("its new class lowers "+strings.Join(lowered, ", ")+", which needs --reason", "")
+	case len(lowered) > 0 && !guarded && p.Reason == "" && !p.DryRun:
+		return badArgument("its new class lowers "+strings.Join(lowered, ", ")+", which needs --reason", "")
 	}
-	grants, err := a.grants()
+	grants, err := p.has.rulesOn()
 	if err != nil {
 		return err
 	}
 	var leaves, gains []string
-	for _, g := range grants.GetItems() {
+	for _, g := range slices.Concat(grants[fsm.ScopeOfClass(from)], grants[fsm.ScopeOfClass(to)]) {
 		switch scope := fsm.Scope(g.GetPath()); {
 		case !g.GetDeny() && scope == fsm.ScopeOfClass(to):
 			gains = append(gains, g.GetId())
 		case !g.GetDeny() || scope != fsm.ScopeOfClass(from):
-		case a.Policy != nil && !a.Policy.MayLeave(g):
+		case !p.want.onlyKeys && !p.mayLeave(g):
 			return conflict(fmt.Sprintf("in class %s it would escape deny %s, which is not in the file: add that deny, or pass --lift %[2]s",
 				to, g.GetId()))
 		default:
@@ -304,8 +264,8 @@ func (a *Applier) planMove(ctx context.Context, s *step) (err error) {
 	return nil
 }
 
-func (a *Applier) checkMove(ctx context.Context, s *step) (*vaultpb.CheckClassReply, error) {
-	return a.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: s.Name, Class: &vaultpb.Class{Name: *s.want.Class}})
+func (p *Plan) checkMove(ctx context.Context, s *step) (*vaultpb.CheckClassReply, error) {
+	return p.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: s.Name, Class: &vaultpb.Class{Name: *s.want.Class}})
 }
 
 func (s *step) seeMove() string {
@@ -317,14 +277,14 @@ func (s *step) errByHand() error {
 }
 
 // restrictions returns the part of a step that only takes rights away, or nil. moves says that the change of class belongs to it.
-func (s *step) restrictions(moves bool) *keySpec {
+func (s *step) restrictions(moves bool) *Spec {
 	have, want := s.have, s.want
-	part := keySpec{Name: want.Name, Algorithm: want.Algorithm}
+	part := Spec{Name: want.Name, Algorithm: want.Algorithm}
 	if moves {
 		part.Class = want.Class
 	}
-	if lose := cli.Except(have.Users, cli.ShortNames(want.Users)); want.Users != nil && len(lose) > 0 {
-		part.Users = cli.Except(have.Users, lose)
+	if lose := lookup.Except(have.Users, lookup.ShortNames(want.Users)); want.Users != nil && len(lose) > 0 {
+		part.Users = lookup.Except(have.Users, lose)
 	}
 	if differs(have.Exportable, want.Exportable) {
 		part.Exportable = want.Exportable
@@ -354,7 +314,7 @@ func alive(v *vaultpb.KeyVersion) bool { return !strings.HasPrefix(v.GetState(),
 func differs[T comparable](have, want *T) bool { return want != nil && (have == nil || *have != *want) }
 
 // compare fills in the differences and the request in one pass, so that what is done is what was shown.
-func (s *step) compare(have keySpec) {
+func (s *step) compare(have Spec) {
 	want, edit := s.want, &vaultpb.UpdateKeyRequest{}
 	s.edit = edit
 	changed(s, "algorithm", false, &have.Algorithm, &want.Algorithm)
@@ -363,7 +323,7 @@ func (s *step) compare(have keySpec) {
 	}
 	changed(s, "class", true, have.Class, want.Class)
 	if want.Labels != nil {
-		edit.SetLabels, edit.RemoveLabels = labelChanges(have.Labels, want.Labels)
+		edit.SetLabels, edit.RemoveLabels = LabelChanges(have.Labels, want.Labels)
 		for _, l := range edit.GetSetLabels() {
 			var was *string
 			if value, has := have.Labels[l.GetName()]; has {
@@ -373,15 +333,15 @@ func (s *step) compare(have keySpec) {
 		}
 		s.list("labels", false, "remove", edit.GetRemoveLabels())
 	}
-	wanted := cli.ShortNames(want.Users)
-	if gain, lose := cli.Except(wanted, have.Users), cli.Except(have.Users, wanted); want.Users != nil && len(gain)+len(lose) > 0 {
+	wanted := lookup.ShortNames(want.Users)
+	if gain, lose := lookup.Except(wanted, have.Users), lookup.Except(have.Users, wanted); want.Users != nil && len(gain)+len(lose) > 0 {
 		s.widening("users", "add", gain)
 		s.list("users", true, "remove", lose)
 		edit.SetLabels = append(edit.SetLabels, usersLabel(want.Users))
 	}
 	if want.Links != nil { // validate has checked their form
-		edit.AddLinks, _ = splitLinks("link", s.list("links", false, "add", cli.Except(want.Links, have.Links)))
-		edit.RemoveLinks, _ = splitLinks("link", s.list("links", false, "remove", cli.Except(have.Links, want.Links)))
+		edit.AddLinks = linksOf(s.list("links", false, "add", lookup.Except(want.Links, have.Links)))
+		edit.RemoveLinks = linksOf(s.list("links", false, "remove", lookup.Except(have.Links, want.Links)))
 	}
 	if changed(s, "description", false, have.Description, want.Description) {
 		edit.Description = want.Description
@@ -406,8 +366,8 @@ func changed[T comparable](s *step, field string, rights bool, have, want *T) bo
 	if !differs(have, want) {
 		return false
 	}
-	text, _ := cli.Encode(want) // texts and numbers always encode
-	if was, _ := cli.Encode(have); s.have != nil && have != nil {
+	text, _ := document.Encode(want) // texts and numbers always encode
+	if was, _ := document.Encode(have); s.have != nil && have != nil {
 		text = fmt.Appendf(nil, "%s -> %s", was, text)
 	}
 	s.Changes = append(s.Changes, Difference{Field: field, Change: string(text), Rights: rights && s.have != nil})
@@ -435,9 +395,9 @@ func usersLabel(users []string) *vaultpb.Label {
 
 var errOvertaken = conflict("somebody changed it after the plan was made")
 
-// write carries out one step. Users come last, so that nobody gets a key before its class and limit hold.
-func (a *Applier) write(ctx context.Context, s *step) (err error) {
-	c, want, edit := a.client, s.want, s.edit
+// writeKey carries out one step. Users come last, so that nobody gets a key before its class and limit hold.
+func (p *Plan) writeKey(ctx context.Context, s *step) (err error) {
+	c, want, edit := p.client, s.want, s.edit
 	var reply *vaultpb.KeyReply
 	if s.have == nil {
 		req := &vaultpb.CreateKeyRequest{
@@ -451,34 +411,35 @@ func (a *Applier) write(ctx context.Context, s *step) (err error) {
 		if edit = new(vaultpb.UpdateKeyRequest); want.Limit != nil {
 			edit.SetLabels, req.Labels = req.Labels, nil
 		}
-		done := a.generating(want.Algorithm)
+		done := p.Generating(want.Algorithm)
 		reply, err = c.CreateKey(ctx, req)
 		done()
-	} else if reply, err = c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name}); err == nil && !reflect.DeepEqual(specOf(reply.GetKey()), *s.have) {
+	} else if reply, err = c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: s.Name}); err == nil &&
+		!reflect.DeepEqual(SpecOf(reply.GetKey()), *s.have) {
 		return errOvertaken
 	}
-	users := cli.UsersOf(reply.GetKey())
+	users := lookup.UsersOf(reply.GetKey())
 	if err == nil && differs(new(reply.GetKey().GetClass()), want.Class) {
 		if s.unchecked {
-			if check, err := a.checkMove(ctx, s); err != nil {
+			if check, err := p.checkMove(ctx, s); err != nil {
 				return err
 			} else if len(check.GetBreaks())+len(check.GetFollows()) > 0 {
 				return s.errByHand()
 			}
 		}
-		err = a.Send(ctx, func(reason string) (err error) {
+		err = p.send(ctx, func(reason string) (err error) {
 			reply, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: s.Name, Class: *want.Class, Reason: reason})
 			return err
 		})
 	}
-	if l := want.Limit; err == nil && differs(specOf(reply.GetKey()).Limit, l) {
+	if l := want.Limit; err == nil && differs(SpecOf(reply.GetKey()).Limit, l) {
 		limit := &vaultpb.UseLimit{Operations: l.Operations, Bytes: l.Bytes, Per: durationpb.New(time.Duration(l.Per)), Exact: l.Exact}
 		reply, err = c.SetBudget(ctx, &vaultpb.SetBudgetRequest{Name: s.Name, Limit: limit})
 	}
 	if s.written = reply.GetKey(); err != nil || proto.Size(edit) == 0 {
 		return err
 	}
-	if !slices.Equal(users, cli.UsersOf(reply.GetKey())) {
+	if !slices.Equal(users, lookup.UsersOf(reply.GetKey())) {
 		return errOvertaken
 	}
 	edit.Name, edit.Revision = s.Name, reply.GetKey().GetRevision()

@@ -1,4 +1,4 @@
-package keys
+package reconcile
 
 import (
 	"fmt"
@@ -9,9 +9,10 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// doubts lists what may give others a key's use or its material. It leaves out the settings that a description has, because apply makes those so. Empty: nothing.
-func (want keySpec) doubts(k *vaultpb.Key) string {
-	have := specOf(k)
+// doubts lists what may give others a key's use or its material.
+// It leaves out the settings that a description has, because apply makes those so. Empty: nothing.
+func (want Spec) doubts(k *vaultpb.Key) string {
+	have := SpecOf(k)
 	var all []string
 	add := func(is bool, doubt string) {
 		if is {

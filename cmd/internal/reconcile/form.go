@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"gopkg.in/yaml.v3"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/duration"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -203,7 +204,7 @@ func (f field) value(n *yaml.Node, blank func() protoreflect.Value) (none protor
 	}
 	switch kind := f.Kind(); {
 	case f.Message() == durationMessage:
-		d, err := cli.ParseSpan(text)
+		d, err := duration.Parse(text)
 		if err != nil {
 			return none, f.bad(n, "is wrong: %v", err)
 		}
@@ -244,8 +245,8 @@ func (f field) value(n *yaml.Node, blank func() protoreflect.Value) (none protor
 }
 
 // write is the inverse of read. It leaves out what is empty or zero.
-func (f form) write(from proto.Message) cli.Object {
-	o := cli.Object{}
+func (f form) write(from proto.Message) document.Object {
+	o := document.Object{}
 	for _, one := range f.fields() {
 		m := from.ProtoReflect()
 		if one.within != nil {
@@ -261,14 +262,14 @@ func (f form) write(from proto.Message) cli.Object {
 	return o
 }
 
-// write returns a value of a cli.Object, which may have any type; nil for a message that says nothing.
+// write returns a value of a document.Object, which may have any type; nil for a message that says nothing.
 func (f field) write(v protoreflect.Value) any {
 	if !f.IsList() {
 		return f.writeOne(v)
 	}
 	var items []any
 	var names []string
-	mapping := cli.Object{}
+	mapping := document.Object{}
 	for i := range v.List().Len() {
 		if items = append(items, f.writeOne(v.List().Get(i))); f.Message() == labelMessage {
 			l := v.List().Get(i).Message().Interface().(*vaultpb.Label)
@@ -294,7 +295,7 @@ func (f field) writeOne(v protoreflect.Value) any {
 		return m.GetName() + "=" + m.GetValue()
 	case *durationpb.Duration:
 		if m.AsDuration() != 0 {
-			return cli.Span(m.AsDuration()).Short()
+			return document.Span(m.AsDuration()).Short()
 		}
 	default:
 		if o := nested(f.Message()).write(m); len(o) > 0 {

@@ -1,4 +1,4 @@
-package keys
+package reconcile
 
 import (
 	"cmp"
@@ -6,25 +6,26 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// Send makes a change with the reason of this run. Approvers sign the reason, so the cluster opens another request whenever it differs,
-// as it does with each commit in a pipeline. If the caller has an earlier request for the same change, Send continues that one with its
+// send makes a change with the reason of this run. Approvers sign the reason, so the cluster opens another request whenever it differs,
+// as it does with each commit in a pipeline. If the caller has an earlier request for the same change, send continues that one with its
 // own reason, and withdraws the others, so that no approval stays behind for a later run to spend.
-func (a *Applier) Send(ctx context.Context, send func(reason string) error) error {
-	result := send(a.Reason)
+func (p *Plan) send(ctx context.Context, send func(reason string) error) error {
+	result := send(p.Reason)
 	opened := awaited(result)
 	if opened == "" {
 		return result
 	}
-	same, err := a.sameRequests(ctx, opened)
+	same, err := p.sameRequests(ctx, opened)
 	if err != nil {
-		a.env.Say("warning: cannot look for an earlier request than %s: %s", opened, cli.OneLine(err.Error()))
+		p.Say("warning: cannot look for an earlier request than %s: %s", opened, document.OneLine(err.Error()))
 	}
 	var spare []string
 	kept := opened
@@ -46,8 +47,8 @@ func (a *Applier) Send(ctx context.Context, send func(reason string) error) erro
 			continue
 		}
 		withdrawal := &vaultpb.DecideRequestRequest{Id: id, Reason: "request " + kept + " is for the same change"}
-		if _, err := a.client.DecideRequest(ctx, withdrawal); err != nil {
-			a.env.Say("warning: request %s is no longer needed, but was not withdrawn: %s", id, cli.OneLine(err.Error()))
+		if _, err := p.client.DecideRequest(ctx, withdrawal); err != nil {
+			p.Say("warning: request %s is no longer needed, but was not withdrawn: %s", id, document.OneLine(err.Error()))
 		}
 	}
 	return result
@@ -76,10 +77,10 @@ func idsOf(all []openRequest) (ids []string) {
 
 // sameRequests lists a request and those of its requester that differ from it only in their reason. The one with the most approvals
 // comes first, and among equals the oldest.
-func (a *Applier) sameRequests(ctx context.Context, id string) ([]openRequest, error) {
+func (p *Plan) sameRequests(ctx context.Context, id string) ([]openRequest, error) {
 	var all []openRequest
 	turn := func(q *vaultpb.ListRequestsRequest, token string) { q.PageToken = token }
-	for page, err := range client.Pages(ctx, a.client.ListRequests, &vaultpb.ListRequestsRequest{PageSize: cli.MaxPage}, turn) {
+	for page, err := range client.Pages(ctx, p.client.ListRequests, &vaultpb.ListRequestsRequest{PageSize: lookup.MaxPage}, turn) {
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ func approvalEffect(have, want *vaultpb.Approval) effect {
 	return effectOf(len(fsm.Lowered(was, is)) > 0, len(fsm.Lowered(is, was)) > 0)
 }
 
-func (p *planner) planApprovals(context.Context) error {
+func (p *Plan) planApprovals(context.Context) error {
 	if p.want.approvals == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -7,8 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -35,14 +34,14 @@ const (
 	ofApprovers = "approvers"
 )
 
-// planner compares a policy with a cluster. It writes nothing.
-type planner struct {
-	*applier
+// Plan has the changes that make a cluster what a file says.
+type Plan struct {
+	Options
 	client  *client.Client
-	want    *policy
+	want    *File
 	has     cluster
 	changes []*change
-	keys    *keys.Plan
+	keys    *keyPlan
 	classes map[string]*vaultpb.Class // that the plan creates or changes
 	checked names                     // the identities that checkName has looked up
 	lifted  map[string]bool           // the values of --lift that the plan has used
@@ -50,8 +49,7 @@ type planner struct {
 
 // plan has the sections in the order in which their changes are made within a stage. Approval rules come last, so that a weaker rule does
 // not apply to the other changes of the same file.
-func (p *planner) plan(ctx context.Context) error {
-	p.classes, p.lifted, p.checked = map[string]*vaultpb.Class{}, map[string]bool{}, names{}
+func (p *Plan) plan(ctx context.Context) error {
 	for _, section := range []func(context.Context) error{
 		p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys, p.planTemplates, p.planWallets, p.planRules,
 		p.pruneLists, p.pruneClasses, p.planApprovals,
@@ -60,44 +58,44 @@ func (p *planner) plan(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, name := range p.lift {
+	for _, name := range p.Lift {
 		if !p.lifted[name] && len(p.keys.Steps) == 0 { // a key may have used it
-			p.env.Say("warning: --lift %s matches nothing that the file lacks", name)
+			p.Say("warning: --lift %s matches nothing that the file lacks", name)
 		}
 	}
 	return nil
 }
 
-func (p *planner) add(of, name, action string, e effect, write func(context.Context) error) *change {
-	c := &change{Kind: of, Name: name, Action: action, Effect: e, Changes: []keys.Difference{}, Result: keys.Open, write: write}
+func (p *Plan) add(of, name, action string, e effect, write func(context.Context) error) *change {
+	c := &change{Kind: of, Name: name, Action: action, Effect: e, Changes: []Difference{}, Result: keybatch.Open, write: write}
 	p.changes = append(p.changes, c)
 	return c
 }
 
 // extra plans for something that the cluster has and the file lacks. It stays without --prune.
-func (p *planner) extra(of, name, field, what string, e effect, write func(context.Context) error) *change {
-	if p.prune {
+func (p *Plan) extra(of, name, field, what string, e effect, write func(context.Context) error) *change {
+	if p.Prune {
 		return p.add(of, name, remove, e, write).note(field, "remove "+what)
 	}
 	return p.kept(of, name, field, what, "--prune")
 }
 
 // extraDenial is extra for what forbids something. It may be the response to an incident, so it stays unless --lift names it.
-func (p *planner) extraDenial(of, name, field, what, id string, write func(context.Context) error) *change {
+func (p *Plan) extraDenial(of, name, field, what, id string, write func(context.Context) error) *change {
 	if p.lifts(id) {
 		return p.add(of, name, remove, widens, write).note(field, "lift "+what)
 	}
 	return p.kept(of, name, field, what, "--lift "+id)
 }
 
-func (p *planner) lifts(id string) bool {
+func (p *Plan) lifts(id string) bool {
 	p.lifted[id] = true
-	return slices.Contains(p.lift, id)
+	return slices.Contains(p.Lift, id)
 }
 
-func (p *planner) kept(of, name, field, what, flag string) *change {
+func (p *Plan) kept(of, name, field, what, flag string) *change {
 	c := p.add(of, name, keep, neutral, nil).note(field, fmt.Sprintf("the file lacks %s; kept without %s", what, flag))
-	c.Result = keys.Skipped
+	c.Result = keybatch.Skipped
 	return c
 }
 
@@ -122,14 +120,14 @@ func subjects(of string, names []string) (all []string) {
 }
 
 // byHand plans something that apply cannot create. It fails when its turn comes, and holds back only what needs it.
-func (p *planner) byHand(of, name string, why error) {
+func (p *Plan) byHand(of, name string, why error) {
 	p.add(of, name, create, neutral, func(context.Context) error { return why }).note("by hand", why.Error()).provide(subject(of, name))
 }
 
 // sends returns a write that may need approval, which continues the caller's earlier request for it.
-func (p *planner) sends(write func(ctx context.Context, reason string) error) func(context.Context) error {
+func (p *Plan) sends(write func(ctx context.Context, reason string) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		return p.Send(ctx, func(reason string) error { return write(ctx, reason) })
+		return p.send(ctx, func(reason string) error { return write(ctx, reason) })
 	}
 }
 
@@ -137,7 +135,7 @@ func (p *planner) sends(write func(ctx context.Context, reason string) error) fu
 func errOf[R any](_ R, err error) error { return err }
 
 func invalid(of, name string, err error) error {
-	return cli.BadArgument(fmt.Sprintf("%s %s: %v", of, name, err), "")
+	return badArgument(fmt.Sprintf("%s %s: %v", of, name, err), "")
 }
 
 // unlessDenied is for reading what only improves a plan. The cluster still checks the change itself.
@@ -148,14 +146,8 @@ func unlessDenied(err error) error {
 	return err
 }
 
-func (p *planner) planKeys(ctx context.Context) (err error) {
-	if !p.want.onlyKeys {
-		p.Policy = &keys.Policy{Classes: p.classes, MayLeave: func(deny *vaultpb.Grant) bool {
-			inFile := slices.ContainsFunc(p.want.denies, func(g *vaultpb.Grant) bool { return sameRule(g, deny) })
-			return inFile || slices.Contains(p.lift, deny.GetId())
-		}}
-	}
-	if p.keys, err = p.Plan(ctx, p.client, p.want.keys); err != nil || p.want.onlyKeys {
+func (p *Plan) planKeys(ctx context.Context) (err error) {
+	if p.keys, err = newKeyPlan(ctx, p, p.want.keys); err != nil || p.want.onlyKeys {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.keys.Missing)) {
@@ -170,7 +162,26 @@ func (p *planner) planKeys(ctx context.Context) (err error) {
 }
 
 // classNamed returns a class as it will be, or nil.
-func (p *planner) classNamed(name string) (*vaultpb.Class, error) {
+func (p *Plan) classNamed(name string) (*vaultpb.Class, error) {
 	all, err := p.has.classes()
 	return cmp.Or(p.classes[name], named(all, name)), err
+}
+
+// class is classNamed for callers that have read the classes.
+func (p *Plan) class(name string) *vaultpb.Class {
+	class, _ := p.classNamed(name)
+	return class
+}
+
+// mayLeave reports whether a key may move out of the class that a deny rule names.
+func (p *Plan) mayLeave(deny *vaultpb.Grant) bool {
+	inFile := slices.ContainsFunc(p.want.denies, func(g *vaultpb.Grant) bool { return sameRule(g, deny) })
+	return inFile || slices.Contains(p.Lift, deny.GetId())
+}
+
+func badArgument(why, try string) error {
+	if try == "" {
+		return kind.New(kind.InvalidArgument, why, nil)
+	}
+	return kind.New(kind.InvalidArgument, why, map[string]string{kind.MetaTry: try})
 }

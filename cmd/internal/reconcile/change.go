@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"context"
@@ -9,8 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
+	"github.com/conclave-vault/conclave/cmd/internal/document"
 )
 
 // effect is what a change does to access.
@@ -47,14 +46,14 @@ const (
 
 // change is one item of a plan, and then its result.
 type change struct {
-	Kind    string            `json:"kind"`
-	Name    string            `json:"name"`
-	Action  string            `json:"action"`
-	Effect  effect            `json:"effect"`
-	Changes []keys.Difference `json:"changes"`
-	Result  string            `json:"result"`
-	Detail  string            `json:"detail"`
-	Request string            `json:"request,omitempty"` // that waits for approval
+	Kind    string       `json:"kind"`
+	Name    string       `json:"name"`
+	Action  string       `json:"action"`
+	Effect  effect       `json:"effect"`
+	Changes []Difference `json:"changes"`
+	Result  string       `json:"result"`
+	Detail  string       `json:"detail"`
+	Request string       `json:"request,omitempty"` // that waits for approval
 
 	// A change that needs something comes after the changes that provide it. Both are written as by subject.
 	needs, provides []string
@@ -72,7 +71,7 @@ func (c *change) rights() bool { return c.Action != keep && c.Effect != neutral 
 
 // note adds a line that has the effect of the whole change.
 func (c *change) note(field, text string) *change {
-	c.Changes = append(c.Changes, keys.Difference{Field: field, Change: text, Rights: c.rights(), Widens: c.Effect.wider()})
+	c.Changes = append(c.Changes, Difference{Field: field, Change: text, Rights: c.rights(), Widens: c.Effect.wider()})
 	return c
 }
 
@@ -85,7 +84,7 @@ func (c *change) compare(f form, have, want proto.Message) *change {
 }
 
 func (c *change) describe() string {
-	text := map[string]string{create: "+", update: "~", remove: "-", keep: "?"}[c.Action] + " " + cli.OneLine(c.String()) + "\n"
+	text := map[string]string{create: "+", update: "~", remove: "-", keep: "?"}[c.Action] + " " + document.OneLine(c.String()) + "\n"
 	for _, d := range c.Changes {
 		text += d.String()
 	}
@@ -93,22 +92,22 @@ func (c *change) describe() string {
 }
 
 // differences compares two messages as the file writes them. The fields that name an entry, and its denials, are not among them.
-func differences(f form, have, want proto.Message) (all []keys.Difference) {
+func differences(f form, have, want proto.Message) (all []Difference) {
 	was, is := f.write(have), f.write(want)
 	for _, one := range f.fields() {
 		before, after := shown(was.Get(one.name)), shown(is.Get(one.name))
 		switch {
 		case before == after || one.name == "name" || one.name == "ca" || one.name == "operation" || one.name == "denied":
 		case len(was) == 0:
-			all = append(all, keys.Difference{Field: one.name, Change: after})
+			all = append(all, Difference{Field: one.name, Change: after})
 		default:
-			all = append(all, keys.Difference{Field: one.name, Change: before + " -> " + after})
+			all = append(all, Difference{Field: one.name, Change: before + " -> " + after})
 		}
 	}
 	return all
 }
 
-// shown is a value of a cli.Object on one line. A certificate is shown by its fingerprint.
+// shown is a value of a document.Object on one line. A certificate is shown by its fingerprint.
 func shown(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -124,6 +123,6 @@ func shown(v any) string {
 		}
 		return "[" + strings.Join(items, ", ") + "]"
 	}
-	text, _ := cli.Encode(v) // a form writes only what encodes
+	text, _ := document.Encode(v) // a form writes only what encodes
 	return string(text)
 }

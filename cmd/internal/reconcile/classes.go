@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
@@ -19,7 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-func (p *planner) planClasses(ctx context.Context) error {
+func (p *Plan) planClasses(ctx context.Context) error {
 	for _, want := range p.want.classes {
 		have, err := p.classNamed(want.GetName())
 		if err != nil {
@@ -50,7 +49,7 @@ func (p *planner) planClasses(ctx context.Context) error {
 }
 
 // updateClass raises controls in a command of its own, so that they do not wait for the approval of those that are lowered.
-func (p *planner) updateClass(ctx context.Context, have, want *vaultpb.Class, needs []string) error {
+func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs []string) error {
 	name := want.GetName()
 	check, err := p.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Class: want})
 	if err := unlessDenied(err); err != nil {
@@ -64,7 +63,7 @@ func (p *planner) updateClass(ctx context.Context, have, want *vaultpb.Class, ne
 	if len(lowered) > 0 && len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) == 0 && p.Reason == "" && !p.DryRun {
 		return invalid(ofClass, name, fmt.Errorf("lowering %s needs --reason", strings.Join(lowered, ", ")))
 	}
-	impact.WarnOfClass(ctx, p.env, p.client, name, fsm.Raised(api.ClassOf(want), api.ClassOf(have)))
+	p.Host.WarnOfClass(ctx, name, fsm.Raised(api.ClassOf(want), api.ClassOf(have)))
 	stages := []*vaultpb.Class{have, want}
 	if raised := withControls(want, have, lowered); len(lowered) > 0 && fsm.ValidClass(api.ClassOf(raised)) == nil {
 		stages = []*vaultpb.Class{have, raised, want}
@@ -117,7 +116,7 @@ func withControls(class, other *vaultpb.Class, controls []string) *vaultpb.Class
 	return class
 }
 
-func (p *planner) pruneClasses(context.Context) error {
+func (p *Plan) pruneClasses(context.Context) error {
 	if p.want.classes == nil {
 		return nil
 	}

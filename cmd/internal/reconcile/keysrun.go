@@ -1,4 +1,4 @@
-package keys
+package reconcile
 
 import (
 	"cmp"
@@ -8,30 +8,22 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// Plan has the changes that make a cluster's keys what a file says.
-type Plan struct {
+// keyPlan has the changes that make a cluster's keys what a file says.
+type keyPlan struct {
 	Steps     []*step
 	Unchanged int
 	Missing   map[string]error // by name: keys of a policy that someone must create or import
 
-	applier *Applier
+	whole *Plan
 }
 
-// Flags adds the flags of a command that writes to many keys.
-func (a *Applier) Flags(e *cli.Env, c *cobra.Command) { a.flags(e, c) }
-
-// Plan writes nothing.
-func (a *Applier) Plan(ctx context.Context, c *client.Client, want []Spec) (*Plan, error) {
-	a.client = c
-	steps, err := a.plan(ctx, manifest{want})
-	p := &Plan{Steps: []*step{}, Unchanged: len(want) - len(steps), Missing: map[string]error{}, applier: a}
+func newKeyPlan(ctx context.Context, a *Plan, want []Spec) (*keyPlan, error) {
+	steps, err := a.compareKeys(ctx, want)
+	p := &keyPlan{Steps: []*step{}, Unchanged: len(want) - len(steps), Missing: map[string]error{}, whole: a}
 	for _, s := range steps {
 		if s.missing != nil {
 			p.Missing[s.Name] = s.missing
@@ -43,7 +35,7 @@ func (a *Applier) Plan(ctx context.Context, c *client.Client, want []Spec) (*Pla
 }
 
 // Describe returns the plan for people, and whether it changes the rights of a key that exists.
-func (p *Plan) Describe() (diff, summary string, rights bool) {
+func (p *keyPlan) Describe() (diff, summary string, rights bool) {
 	var b strings.Builder
 	created, others := 0, 0
 	for _, s := range p.Steps {
@@ -52,7 +44,7 @@ func (p *Plan) Describe() (diff, summary string, rights bool) {
 			mark, created = "+", created+1
 		}
 		// With a file of release 0.3's form, leaving a lockdown needs its approval, but no flag that it did not need then.
-		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights && (d.Field != "lockdown" || p.applier.Policy != nil) }) {
+		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights && (d.Field != "lockdown" || !p.whole.want.onlyKeys) }) {
 			others++
 		}
 		fmt.Fprintf(&b, "%s %s\n", mark, s.Name)
@@ -65,7 +57,7 @@ func (p *Plan) Describe() (diff, summary string, rights bool) {
 }
 
 // Classes lists those that keys are created in or moved to.
-func (p *Plan) Classes() []string {
+func (p *keyPlan) Classes() []string {
 	all := map[string]bool{}
 	for _, s := range p.Steps {
 		if s.have == nil || differs(s.have.Class, s.want.Class) {
@@ -76,36 +68,36 @@ func (p *Plan) Classes() []string {
 }
 
 // Restrict makes the changes that only take rights away. A second call repeats those that failed.
-func (p *Plan) Restrict(ctx context.Context) error {
+func (p *keyPlan) Restrict(ctx context.Context) error {
 	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first == nil })
 	return p.each(ctx, steps, func(s *step) error {
 		part := s.towards(*s.first)
-		if err := p.applier.write(ctx, part); err != nil {
-			return s.record(resultOpen, "", err)
+		if err := p.whole.writeKey(ctx, part); err != nil {
+			return s.Record(keybatch.Open, "", err)
 		}
-		s.first, s.have, s.still = nil, new(specOf(part.written)), part.still
+		s.first, s.have, s.still = nil, new(SpecOf(part.written)), part.still
 		rest := s.towards(s.want)
 		if s.edit = rest.edit; len(rest.Changes) == 0 {
-			return s.record(resultDone, "", nil)
+			return s.Record(keybatch.Done, "", nil)
 		}
-		return s.record(resultOpen, "its restrictions are in force", nil)
+		return s.Record(keybatch.Open, "its restrictions are in force", nil)
 	})
 }
 
 // each counts a key that waits for approval as open. It says that approval is needed only if nothing else is wrong.
-func (p *Plan) each(ctx context.Context, steps []*step, do func(*step) error) error {
-	err := p.applier.each(ctx, len(steps), func(i int) error {
+func (p *keyPlan) each(ctx context.Context, steps []*step, do func(*step) error) error {
+	err := p.whole.Each(ctx, len(steps), func(i int) error {
 		s := steps[i]
 		if s.err = do(s); kind.Of(s.err) == kind.NeedsApproval {
-			s.Result = resultOpen
+			s.Result = keybatch.Open
 		}
 		return s.err
 	})
 	return p.worst(err)
 }
 
-func (p *Plan) worst(err error) error {
-	i := slices.IndexFunc(p.Steps, func(s *step) bool { return s.Result == resultFailed })
+func (p *keyPlan) worst(err error) error {
+	i := slices.IndexFunc(p.Steps, func(s *step) bool { return s.Result == keybatch.Failed })
 	if i >= 0 && kind.Of(err) == kind.NeedsApproval {
 		return p.Steps[i].err
 	}
@@ -113,76 +105,65 @@ func (p *Plan) worst(err error) error {
 }
 
 // Awaits reports whether a key waits for approval.
-func (p *Plan) Awaits() bool {
+func (p *keyPlan) Awaits() bool {
 	return slices.ContainsFunc(p.Steps, func(s *step) bool { return kind.Of(s.err) == kind.NeedsApproval })
 }
 
 // HoldBack says why the keys that have no error of their own were not finished.
-func (p *Plan) HoldBack(why string) {
+func (p *keyPlan) HoldBack(why string) {
 	for _, s := range p.Steps {
-		if !s.finished() && s.err == nil {
+		if !s.Finished() && s.err == nil {
 			s.Detail = strings.TrimPrefix(s.Detail+"; "+why, "; ")
 		}
 	}
 }
 
 // towards is the step from what the key is to another description.
-func (s *step) towards(want keySpec) *step {
+func (s *step) towards(want Spec) *step {
 	part := &step{keyResult: s.keyResult, want: want, have: s.have, unchecked: s.unchecked}
 	part.compare(*s.have)
 	return part
 }
 
 // Finish makes the other changes, except to keys whose restrictions are not in force.
-func (p *Plan) Finish(ctx context.Context) error {
-	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first != nil || s.finished() })
+func (p *keyPlan) Finish(ctx context.Context) error {
+	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first != nil || s.Finished() })
 	return p.each(ctx, steps, func(s *step) error {
 		still := s.still
-		err := p.applier.write(ctx, s)
+		err := p.whole.writeKey(ctx, s)
 		if s.written = nil; s.still == nil {
 			s.still = still
 		}
-		return s.record(resultDone, "", err)
+		return s.Record(keybatch.Done, "", err)
 	})
 }
 
 // Apply restricts, and then goes on with every key that it can.
-func (p *Plan) Apply(ctx context.Context) error {
+func (p *keyPlan) Apply(ctx context.Context) error {
 	err := p.Restrict(ctx)
-	if StopsAll(err) || ctx.Err() != nil {
+	if keybatch.StopsAll(err) || ctx.Err() != nil {
 		return err
 	}
 	return p.worst(cmp.Or(err, p.Finish(ctx)))
 }
 
-// StopsAll reports whether every further write would meet the same error.
-func StopsAll(err error) bool { return stopsAll(err) }
-
 // SumUp says what became of the keys, and counts them together with other results. If err is not nil, it returns an error of the same kind.
-func (p *Plan) SumUp(others []string, err error, again string) error {
-	left := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.finished() || s.Detail == "" || stopsAll(s.err) })
+func (p *keyPlan) SumUp(others []string, err error, again string) error {
+	left := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.Finished() || s.Detail == "" || keybatch.StopsAll(s.err) })
 	for _, s := range left {
-		if p.applier.Policy != nil {
-			p.applier.env.Say("key %s: %s", s.Name, s.Detail)
+		if !p.whole.want.onlyKeys {
+			p.whole.Say("key %s: %s", s.Name, s.Detail)
 		} else if len(left) > 1 { // a single one is named by the command's error
-			p.applier.env.Say("%s: %s", s.Name, s.Detail)
+			p.whole.Say("%s: %s", s.Name, s.Detail)
 		}
 	}
 	var results []keyResult
 	for _, s := range p.Steps {
 		results = append(results, s.keyResult)
-		warnStillAdmitted(p.applier.env, s.Name, s.still)
+		p.whole.Host.WarnStillAdmitted(s.Name, s.still)
 	}
 	for _, result := range others {
 		results = append(results, keyResult{Result: result})
 	}
-	return p.applier.sumUp(results, err, again)
+	return p.whole.SumUp(results, err, again)
 }
-
-// The results that SumUp counts.
-const (
-	Done    = resultDone
-	Skipped = resultSkipped
-	Failed  = resultFailed
-	Open    = resultOpen
-)

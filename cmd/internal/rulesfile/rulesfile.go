@@ -1,4 +1,5 @@
-package wallet
+// Package rulesfile reads and writes a wallet's rules as YAML.
+package rulesfile
 
 import (
 	"errors"
@@ -12,106 +13,102 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"gopkg.in/yaml.v3"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// maxRulesFile leaves room for comments around the largest rules that the cluster accepts.
-const maxRulesFile = 1 << 20
-
 // privateInDescriptor finds an xprv in any of its versions before it is sent to a cluster.
 var privateInDescriptor = regexp.MustCompile(`\b[A-Za-z]prv[0-9A-Za-z]{20}`)
 
-// rulesFile is a wallet's rules as people write them. The cluster checks what they mean.
-type rulesFile struct {
+// File is a wallet's rules as people write them. The cluster checks what they mean.
+type File struct {
 	Period            time.Duration `yaml:"period"`
 	Approvers         *approvers    `yaml:"approvers,omitempty,flow"`
-	Rescue            word          `yaml:"rescue,omitempty"`
+	Rescue            Word          `yaml:"rescue,omitempty"`
 	Addresses         uint32        `yaml:"addresses,omitempty"`
 	Messages          []string      `yaml:"messages,omitempty"`
 	DenyLists         names         `yaml:"deny_lists,omitempty,flow"`
 	StopAfterRefusals uint32        `yaml:"stop_after_refusals,omitempty"`
 	ChangeAddresses   uint32        `yaml:"change_addresses,omitempty"`
-	Descriptor        word          `yaml:"descriptor,omitempty"`
+	Descriptor        Word          `yaml:"descriptor,omitempty"`
 	Chains            []chainRules  `yaml:"chains"`
 }
 
 type approvers struct {
-	Group    word   `yaml:"group,omitempty"`
+	Group    Word   `yaml:"group,omitempty"`
 	Count    uint32 `yaml:"count"`
 	Passkeys uint32 `yaml:"passkeys,omitempty"`
 }
 
 type chainRules struct {
 	ChainID     uint64           `yaml:"chain_id,omitempty"`
-	Native      word             `yaml:"native,omitempty"`
+	Native      Word             `yaml:"native,omitempty"`
 	Fees        fees             `yaml:"fees,flow"`
 	Tokens      map[string]token `yaml:"tokens,omitempty"`
 	Limits      []limit          `yaml:"limits,omitempty"`
 	Calls       []call           `yaml:"calls,omitempty"`
 	TypedData   []typedData      `yaml:"typed_data,omitempty"`
-	Safes       []word           `yaml:"safes,omitempty"`
+	Safes       []Word           `yaml:"safes,omitempty"`
 	MaxCalldata uint32           `yaml:"max_calldata,omitempty"`
-	Batches     []word           `yaml:"batches,omitempty"`
+	Batches     []Word           `yaml:"batches,omitempty"`
 
-	CountedSafes []word `yaml:"counted_safes,omitempty"`
+	CountedSafes []Word `yaml:"counted_safes,omitempty"`
 }
 
 type fees struct {
-	PerTransaction word `yaml:"per_transaction"`
-	PerPeriod      word `yaml:"per_period"`
-	DataPerByte    word `yaml:"data_per_byte,omitempty"`
+	PerTransaction Word `yaml:"per_transaction"`
+	PerPeriod      Word `yaml:"per_period"`
+	DataPerByte    Word `yaml:"data_per_byte,omitempty"`
 }
 
 type token struct {
-	Contract word    `yaml:"contract"`
+	Contract Word    `yaml:"contract"`
 	Decimals *uint32 `yaml:"decimals"`
 }
 
 type limit struct {
-	Asset          word         `yaml:"asset"`
+	Asset          Word         `yaml:"asset"`
 	To             destinations `yaml:"to"`
-	PerTransaction word         `yaml:"per_transaction,omitempty"`
-	PerPeriod      word         `yaml:"per_period,omitempty"`
-	ApprovalAfter  word         `yaml:"approval_after,omitempty"`
-	ConfirmedBy    word         `yaml:"confirmed_by,omitempty"`
+	PerTransaction Word         `yaml:"per_transaction,omitempty"`
+	PerPeriod      Word         `yaml:"per_period,omitempty"`
+	ApprovalAfter  Word         `yaml:"approval_after,omitempty"`
+	ConfirmedBy    Word         `yaml:"confirmed_by,omitempty"`
 
-	ApprovalAbove   word  `yaml:"approval_above,omitempty"`
-	WithoutApproval word  `yaml:"without_approval,omitempty"`
-	PerClient       word  `yaml:"per_client,omitempty"`
-	PerDestination  word  `yaml:"per_destination,omitempty"`
+	ApprovalAbove   Word  `yaml:"approval_above,omitempty"`
+	WithoutApproval Word  `yaml:"without_approval,omitempty"`
+	PerClient       Word  `yaml:"per_client,omitempty"`
+	PerDestination  Word  `yaml:"per_destination,omitempty"`
 	AllowLists      names `yaml:"allow_lists,omitempty,flow"`
 }
 
 type call struct {
-	Contract word `yaml:"contract"`
-	Method   word `yaml:"method"`
+	Contract Word `yaml:"contract"`
+	Method   Word `yaml:"method"`
 	Approval bool `yaml:"approval,omitempty"`
 }
 
 type typedData struct {
-	Contract word `yaml:"contract"`
-	Type     word `yaml:"type"`
+	Contract Word `yaml:"contract"`
+	Type     Word `yaml:"type"`
 	Approval bool `yaml:"approval,omitempty"`
 }
 
-// word is a value as it is written, so that an amount or an address without quotes never passes through a number. It cannot be empty:
+// Word is a value as it is written, so that an amount or an address without quotes never passes through a number. It cannot be empty:
 // a template's variable that is not set would otherwise remove a limit.
-type word string
+type Word string
 
 // UnmarshalYAML implements yaml.Unmarshaler.
-func (w *word) UnmarshalYAML(n *yaml.Node) error {
+func (w *Word) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode || strings.TrimSpace(n.Value) == "" {
 		return fmt.Errorf("line %d: a value is empty, or is not a single one; write it, or remove the field", n.Line)
 	}
-	*w = word(n.Value)
+	*w = Word(n.Value)
 	return nil
 }
 
 // MarshalYAML implements yaml.Marshaler. It quotes an address, which other programs would read as a hexadecimal number.
-func (w word) MarshalYAML() (any, error) {
+func (w Word) MarshalYAML() (any, error) {
 	if strings.HasPrefix(string(w), "0x") {
 		return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: string(w)}, nil
 	}
@@ -119,7 +116,7 @@ func (w word) MarshalYAML() (any, error) {
 }
 
 // destinations is a list of addresses, one address, or the name of a group.
-type destinations []word
+type destinations []Word
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (d *destinations) UnmarshalYAML(n *yaml.Node) error {
@@ -144,7 +141,7 @@ func (d destinations) MarshalYAML() (any, error) {
 	if len(d) == 1 && (d[0] == fsm.ToAny || d[0] == fsm.ToOwn) {
 		return string(d[0]), nil
 	}
-	return []word(d), nil
+	return []Word(d), nil
 }
 
 // names is one name of an address list, or several.
@@ -162,34 +159,17 @@ func (l *names) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-func readRules(e *cli.Env, path string) (*vaultpb.WalletRules, error) {
-	file, err := e.ReadInput(path, maxRulesFile, "a wallet's rules in YAML")
-	if err != nil {
-		return nil, err
-	}
-	rules, err := parseRules(file)
-	if err != nil {
-		return nil, cli.BadArgument(path+": "+cli.OneLine(err.Error()), "conclave help wallet-rules")
-	}
-	return rules, nil
-}
-
-func parseRules(file []byte) (*vaultpb.WalletRules, error) {
-	var f rulesFile
+// Parse reads a file that has only a wallet's rules.
+func Parse(file []byte) (*vaultpb.WalletRules, error) {
+	var f File
 	if err := yamlfile.Decode(file, &f, yamlfile.Options{}); err != nil {
 		return nil, err
 	}
 	return f.Message()
 }
 
-// RulesFile is for other files that contain a wallet's rules.
-type RulesFile = rulesFile
-
-// FormatRules returns rules as a RulesFile in YAML.
-func FormatRules(r *vaultpb.WalletRules) (string, error) { return formatRules(r) }
-
 // Message returns the rules as the API takes them.
-func (f rulesFile) Message() (*vaultpb.WalletRules, error) {
+func (f File) Message() (*vaultpb.WalletRules, error) {
 	if f.Period == 0 {
 		return nil, errors.New("period is missing: write the length of the window, such as period: 24h")
 	}
@@ -255,13 +235,13 @@ func converted[To, From ~string](all []From) []To {
 	return out
 }
 
-// formatRules is the inverse of parseRules.
-func formatRules(r *vaultpb.WalletRules) (string, error) {
-	f := rulesFile{Period: r.GetPeriod().AsDuration(), Rescue: word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
+// Format is the inverse of Parse.
+func Format(r *vaultpb.WalletRules) (string, error) {
+	f := File{Period: r.GetPeriod().AsDuration(), Rescue: Word(r.GetRescue()), Addresses: r.GetAddresses(), Messages: r.GetMessages()}
 	f.DenyLists, f.StopAfterRefusals, f.ChangeAddresses = r.GetDenyLists(), r.GetStopAfterRefusals(), r.GetChangeAddresses()
-	f.Descriptor = word(r.GetMultisigDescriptor())
+	f.Descriptor = Word(r.GetMultisigDescriptor())
 	if a := r.GetApprovers(); a != nil {
-		f.Approvers = &approvers{word(a.GetGroup()), a.GetCount(), a.GetPasskeys()}
+		f.Approvers = &approvers{Word(a.GetGroup()), a.GetCount(), a.GetPasskeys()}
 	}
 	for _, c := range r.GetChains() {
 		f.Chains = append(f.Chains, chainOf(c))
@@ -276,26 +256,26 @@ func formatRules(r *vaultpb.WalletRules) (string, error) {
 func chainOf(c *vaultpb.ChainRules) chainRules {
 	f := c.GetFees()
 	chain := chainRules{
-		ChainID: c.GetChainId(), Native: word(c.GetNative()), Safes: converted[word](c.GetSafes()), MaxCalldata: c.GetMaxCalldata(),
-		Fees: fees{word(f.GetPerTransaction()), word(f.GetPerPeriod()), word(f.GetDataPerByte())}, Tokens: map[string]token{},
-		Batches: converted[word](c.GetBatches()), CountedSafes: converted[word](c.GetCountedSafes()),
+		ChainID: c.GetChainId(), Native: Word(c.GetNative()), Safes: converted[Word](c.GetSafes()), MaxCalldata: c.GetMaxCalldata(),
+		Fees: fees{Word(f.GetPerTransaction()), Word(f.GetPerPeriod()), Word(f.GetDataPerByte())}, Tokens: map[string]token{},
+		Batches: converted[Word](c.GetBatches()), CountedSafes: converted[Word](c.GetCountedSafes()),
 	}
 	for _, t := range c.GetTokens() {
-		chain.Tokens[t.GetSymbol()] = token{word(t.GetContract()), new(t.GetDecimals())}
+		chain.Tokens[t.GetSymbol()] = token{Word(t.GetContract()), new(t.GetDecimals())}
 	}
 	for _, l := range c.GetLimits() {
 		chain.Limits = append(chain.Limits, limit{
-			Asset: word(l.GetAsset()), To: converted[word](l.GetTo()), PerTransaction: word(l.GetPerTransaction()),
-			PerPeriod: word(l.GetPerPeriod()), ApprovalAfter: word(l.GetApprovalAfter()), ConfirmedBy: word(l.GetConfirmedBy()),
-			ApprovalAbove: word(l.GetApprovalAbove()), WithoutApproval: word(l.GetWithoutApproval()), PerClient: word(l.GetPerClient()),
-			PerDestination: word(l.GetPerDestination()), AllowLists: l.GetAllowLists(),
+			Asset: Word(l.GetAsset()), To: converted[Word](l.GetTo()), PerTransaction: Word(l.GetPerTransaction()),
+			PerPeriod: Word(l.GetPerPeriod()), ApprovalAfter: Word(l.GetApprovalAfter()), ConfirmedBy: Word(l.GetConfirmedBy()),
+			ApprovalAbove: Word(l.GetApprovalAbove()), WithoutApproval: Word(l.GetWithoutApproval()), PerClient: Word(l.GetPerClient()),
+			PerDestination: Word(l.GetPerDestination()), AllowLists: l.GetAllowLists(),
 		})
 	}
 	for _, r := range c.GetCalls() {
-		chain.Calls = append(chain.Calls, call{word(r.GetContract()), word(r.GetMethod()), r.GetApproval()})
+		chain.Calls = append(chain.Calls, call{Word(r.GetContract()), Word(r.GetMethod()), r.GetApproval()})
 	}
 	for _, r := range c.GetTypedData() {
-		chain.TypedData = append(chain.TypedData, typedData{word(r.GetContract()), word(r.GetType()), r.GetApproval()})
+		chain.TypedData = append(chain.TypedData, typedData{Word(r.GetContract()), Word(r.GetType()), r.GetApproval()})
 	}
 	return chain
 }

@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-vault/conclave/cmd/internal/commands/wallet"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -23,15 +22,15 @@ func someAddresses(all []string) string {
 	return strings.Join(all, ", ")
 }
 
-func (p *planner) planLists(ctx context.Context) error {
+func (p *Plan) planLists(ctx context.Context) error {
 	for _, want := range p.want.lists {
-		l, err := wallet.PlanList(ctx, p.client, want.about(p.Reason), want.Addresses)
+		l, err := p.Host.PlanList(ctx, want.about(p.Reason), want.Addresses)
 		if err != nil {
 			return fmt.Errorf("address list %s: %w", want.Name, err)
 		}
 		name, denies := want.Name, want.Kind == wallets.DenyList
 		loosen := func(ctx context.Context, addresses []string) error {
-			return p.Send(ctx, func(reason string) error { return l.Loosen(ctx, addresses, reason) })
+			return p.send(ctx, func(reason string) error { return l.Loosen(ctx, addresses, reason) })
 		}
 		adding, removing := loosen, l.Tighten
 		if denies {
@@ -67,7 +66,7 @@ func (p *planner) planLists(ctx context.Context) error {
 }
 
 // pruneLists relies on the cluster, which deletes only a list that no wallet uses.
-func (p *planner) pruneLists(context.Context) error {
+func (p *Plan) pruneLists(context.Context) error {
 	if p.want.lists == nil {
 		return nil
 	}
@@ -91,7 +90,7 @@ func (p *planner) pruneLists(context.Context) error {
 }
 
 // planWallets never removes anything but what new rules leave out: a wallet is a key, and cannot be without rules.
-func (p *planner) planWallets(context.Context) error {
+func (p *Plan) planWallets(context.Context) error {
 	if len(p.want.wallets) == 0 {
 		return nil
 	}
@@ -112,7 +111,7 @@ func (p *planner) planWallets(context.Context) error {
 	return nil
 }
 
-func (p *planner) setRules(have *vaultpb.Wallet, want *vaultpb.SetWalletRulesRequest) error {
+func (p *Plan) setRules(have *vaultpb.Wallet, want *vaultpb.SetWalletRulesRequest) error {
 	was, err := api.NormalRules(have, have.GetRules())
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package wallet
+package rulesfile
 
 import (
 	"strings"
@@ -28,7 +28,7 @@ chains:
 `
 
 func TestRulesAreReadAsWritten(t *testing.T) {
-	rules, err := parseRules([]byte("\ufeff" + strings.ReplaceAll(everyField, "\n", "\r\n")))
+	rules, err := Parse([]byte("\ufeff" + strings.ReplaceAll(everyField, "\n", "\r\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,11 +42,11 @@ func TestRulesAreReadAsWritten(t *testing.T) {
 }
 
 func TestPrintedAddressesAreQuoted(t *testing.T) {
-	rules, err := parseRules([]byte(strings.ReplaceAll(everyField, "0x", "0x"+strings.Repeat("1", 38))))
+	rules, err := Parse([]byte(strings.ReplaceAll(everyField, "0x", "0x"+strings.Repeat("1", 38))))
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := formatRules(rules)
+	text, err := Format(rules)
 	if err != nil || strings.Count(text, `"0x`) != 7 || strings.Contains(text, " 0x") {
 		t.Errorf("%v:\n%s", err, text)
 	}
@@ -65,7 +65,7 @@ func TestMistakesInARulesFile(t *testing.T) {
 		{"to: any", "to: [[a]]", "not a single one"},
 		{"chain_id: 137", "chain_id: 0137", "not a whole number"},
 	} {
-		if _, err := parseRules([]byte(strings.Replace(everyField, c[0], c[1], 1))); err == nil || !strings.Contains(err.Error(), c[2]) {
+		if _, err := Parse([]byte(strings.Replace(everyField, c[0], c[1], 1))); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("with %q: %v, want %s", c[1], err, c[2])
 		}
 	}
@@ -74,7 +74,7 @@ func TestMistakesInARulesFile(t *testing.T) {
 func TestAPrivateKeyInADescriptorIsNotSent(t *testing.T) {
 	digits := strings.Repeat("9", 100)
 	for key, private := range map[string]bool{"xprv" + digits: true, "[0a1b2c3d/48h]Zprv" + digits: true, "xpub6Aprv" + digits: false} {
-		_, err := parseRules([]byte("period: 1h\ndescriptor: wsh(sortedmulti(2," + key + "/0/*))"))
+		_, err := Parse([]byte("period: 1h\ndescriptor: wsh(sortedmulti(2," + key + "/0/*))"))
 		if (err != nil) != private || private && strings.Contains(err.Error(), digits) {
 			t.Errorf("%.30s: %v", key, err)
 		}
@@ -86,15 +86,15 @@ func FuzzPrintedRulesAreReadAgain(f *testing.F) {
 	f.Add([]byte(`{"period": "1h", "chains": [{"fees": {"per_transaction": 1, "per_period": "2"},
 		"limits": [{"asset": "BTC", "to": "own"}]}]}`))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		rules, err := parseRules(file)
+		rules, err := Parse(file)
 		if err != nil {
 			return
 		}
-		text, err := formatRules(rules)
+		text, err := Format(rules)
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, err := parseRules([]byte(text))
+		again, err := Parse([]byte(text))
 		if incomplete := err != nil && strings.Contains(err.Error(), "is empty"); !incomplete && !proto.Equal(again, rules) {
 			t.Errorf("%v\nwas printed as\n%s\nand read as %v, %v", rules, text, again, err)
 		}

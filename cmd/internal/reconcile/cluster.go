@@ -1,4 +1,4 @@
-package policy
+package reconcile
 
 import (
 	"context"
@@ -8,8 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,12 +24,15 @@ type cluster struct {
 	issuers     func() ([]*vaultpb.Issuer, error)
 	lists       func() ([]*vaultpb.AddressList, error)
 	wallets     func() ([]*vaultpb.Wallet, error)
-	holders     func() ([]string, error) // of certificates and tokens
-	tryName     func(fsm.Who) error      // a dry run of a deny that names the identity
+	lockdowns   func() ([]*vaultpb.Lockdown, error)
+	rulesOn     func() (map[fsm.Scope][]*vaultpb.Grant, error)
+	holders     func() (names, error) // of certificates and tokens
+	tryName     func(fsm.Who) error   // a dry run of a deny that names the identity
 }
 
-func newCluster(ctx context.Context, c *client.Client) cluster {
-	return cluster{
+func newCluster(ctx context.Context, c *client.Client, host Host) cluster {
+	has := cluster{
+		lockdowns: sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, c) }),
 		classes: sync.OnceValues(func() ([]*vaultpb.Class, error) {
 			reply, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
 			return reply.GetItems(), err
@@ -42,7 +44,7 @@ func newCluster(ctx context.Context, c *client.Client) cluster {
 		}),
 		approvals: sync.OnceValues(func() ([]*vaultpb.Approval, error) { return readApprovals(ctx, c) }),
 		rules: sync.OnceValues(func() ([]*vaultpb.Grant, error) {
-			reply, err := impact.AllGrants(ctx, c, &vaultpb.ListGrantsRequest{PageSize: cli.MaxPage})
+			reply, err := lookup.AllGrants(ctx, c, &vaultpb.ListGrantsRequest{PageSize: lookup.MaxPage})
 			return reply.GetItems(), err
 		}),
 		issuers: sync.OnceValues(func() ([]*vaultpb.Issuer, error) { return readIssuers(ctx, c) }),
@@ -51,13 +53,38 @@ func newCluster(ctx context.Context, c *client.Client) cluster {
 			return reply.GetLists(), err
 		}),
 		wallets: sync.OnceValues(func() ([]*vaultpb.Wallet, error) { return readWallets(ctx, c) }),
-		holders: sync.OnceValues(func() ([]string, error) { return impact.Reach{Client: c}.Holders(ctx) }),
+		holders: sync.OnceValues(func() (names, error) {
+			all, err := host.Holders(ctx)
+			return setOf(all), err
+		}),
 		tryName: func(who fsm.Who) error {
 			deny := &vaultpb.Grant{Who: string(who), Deny: true, Actions: []string{string(fsm.OpSign)}, Path: string(fsm.Everything)}
 			trial := &vaultpb.ReplayUsesRequest_Grants{Grants: &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{deny}}}
 			return errOf(c.ReplayUses(ctx, &vaultpb.ReplayUsesRequest{Change: trial, Since: timestamppb.Now()}))
 		},
 	}
+	has.rulesOn = sync.OnceValues(func() (map[fsm.Scope][]*vaultpb.Grant, error) {
+		all, err := has.rules()
+		return grouped(all, func(g *vaultpb.Grant) fsm.Scope { return fsm.Scope(g.GetPath()) }), err
+	})
+	return has
+}
+
+func grouped[K comparable, V any](all []V, keyOf func(V) K) map[K][]V {
+	by := map[K][]V{}
+	for _, one := range all {
+		key := keyOf(one)
+		by[key] = append(by[key], one)
+	}
+	return by
+}
+
+func setOf(all []string) names {
+	set := names{}
+	for _, name := range all {
+		set[name] = true
+	}
+	return set
 }
 
 func readGroups(ctx context.Context, c *client.Client) (all []groupSpec, _ error) {
@@ -94,7 +121,7 @@ func readApprovals(ctx context.Context, c *client.Client) (all []*vaultpb.Approv
 
 // readIssuers leaves out destroyed CAs, like export of keys.
 func readIssuers(ctx context.Context, c *client.Client) (all []*vaultpb.Issuer, _ error) {
-	query := &vaultpb.ListIssuersRequest{PageSize: cli.MaxPage}
+	query := &vaultpb.ListIssuersRequest{PageSize: lookup.MaxPage}
 	for page, err := range client.Pages(ctx, c.ListIssuers, query, func(q *vaultpb.ListIssuersRequest, token string) { q.PageToken = token }) {
 		if err != nil {
 			return nil, err
@@ -118,7 +145,7 @@ func readIssuers(ctx context.Context, c *client.Client) (all []*vaultpb.Issuer, 
 func destroyed(state string) bool { return strings.HasPrefix(state, "destroyed") }
 
 func readWallets(ctx context.Context, c *client.Client) (all []*vaultpb.Wallet, _ error) {
-	query := &vaultpb.ListWalletsRequest{PageSize: cli.MaxPage}
+	query := &vaultpb.ListWalletsRequest{PageSize: lookup.MaxPage}
 	for page, err := range client.Pages(ctx, c.ListWallets, query, func(q *vaultpb.ListWalletsRequest, token string) { q.PageToken = token }) {
 		if err != nil {
 			return nil, err
