@@ -57,6 +57,9 @@ type ChangeRequest struct {
 	WayOut bool `cbor:"20,keyasint,omitempty" level:"3"`
 	// Explanation is the requester's reason: see ExplainRequest.
 	Explanation string `cbor:"40,keyasint,omitempty" level:"3"`
+	// Warnings are what the node noticed in the transaction that opened the request. Approvers do not sign them, so their approval
+	// also fits a corrected transaction.
+	Warnings []string `cbor:"60,keyasint,omitempty" level:"4"`
 }
 
 // Consent is one person's approval.
@@ -123,7 +126,7 @@ func (x *execution) approved() error {
 		return r.By == next.By && r.With == next.With && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
 	})
 	if i < 0 {
-		next.WayOut = x.asksForWayOut()
+		next.WayOut, next.Warnings = x.asksForWayOut(), warningsOf(x.entry.Command)
 		return next.open(x, all)
 	}
 	r := all[i]

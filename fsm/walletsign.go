@@ -24,6 +24,8 @@ type SignTransfer struct {
 	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"` // one for each payment, if those have the withdrawal ids
 	Coins         Coins          `cbor:"12,keyasint,omitzero" level:"3"`
 	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // of a permit: see Allowance
+
+	Warnings []string `cbor:"60,keyasint,omitempty" level:"4"` // for the request that it opens: see Wallets.Warn
 }
 
 // ConsumedNonce is what a transaction with a nonce has in Consumes.

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/wallet"
 )
 
 // RequireApproval implements vaultpb.ApprovalsServer.
@@ -87,12 +88,16 @@ func requestReply(r access.Request, index uint64, err error) (*vaultpb.RequestRe
 
 func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 	name := func(w fsm.Who) string { return string(w) }
+	var warnings []string
+	if r.OpenIn != nil {
+		warnings = wallet.RequestWarnings(r.OpenIn, r.ChangeRequest, r.Command)
+	}
 	return &vaultpb.ChangeRequest{
 		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Notes(),
 		Requester: r.Requester, ExpiresAt: stamp(r.ExpiresAt()),
 		Repeat: fsm.Repeated(r.Command), EndedBy: string(r.EndedBy), EndedAt: stamp(r.EndedAt), EndReason: r.Reason,
 		Epoch: r.Epoch, OpenedIndex: r.Index, Command: r.ChangeRequest.Command, Basis: r.Basis[:],
-		Reason: r.Explanation, Current: r.Current, CurrentCommand: r.CurrentCommand,
+		Reason: r.Explanation, Current: r.Current, CurrentCommand: r.CurrentCommand, Warnings: warnings,
 		Quorums: each(r.Quorums, func(q access.Quorum) *vaultpb.Quorum {
 			return &vaultpb.Quorum{Needs: q.Quota(), Have: each(q.Have, name), Can: each(q.Can, name)}
 		}),

@@ -67,7 +67,10 @@ const shortPeriod = time.Hour
 
 // Cautions are the Warnings, and what those who run the wallet must know.
 func (w Wallet) Cautions() []string {
-	all := w.Warnings()
+	all := append(w.Warnings(), rulesWarnings(w.Account.Chain, &w.Rules)...)
+	if w.RescueAt(w.State.Time()) != nil {
+		all = append(all, leftBehind(w.Wallet)...)
+	}
 	if w.Stopped {
 		all = append(all, w.WhyStopped()+". Its approvers can release it: conclave wallet release "+string(w.Key.Name))
 	}
@@ -269,7 +272,7 @@ func (k *Keeper) firstAddress(w Wallet, descriptor string) (string, error) {
 // Order has a command change one wallet, and returns the wallet after it.
 func (k *Keeper) Order(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.Command) (Wallet, error) {
 	if _, err := k.plane.Order(ctx, c, id, cmd); err != nil {
-		return Wallet{}, err
+		return Wallet{}, withWarnings(err, func() []string { return commandWarnings(k.plane.State(), cmd) })
 	}
 	return k.Written(ctx, fsm.KeyOf(cmd))
 }

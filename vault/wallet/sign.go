@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -54,7 +53,7 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err != nil {
 		return j, err
 	}
-	r.Rules = &w.Rules
+	r.Rules, r.Rescue = &w.Rules, j.use.Op == fsm.OpSignRescue
 	if j.Decoded, err = a.decode(name, r); err != nil {
 		return j, err
 	}
@@ -78,25 +77,6 @@ func (j job) judgeExpiration(now fsm.Time) string {
 			j.Expiration.Time().UTC().Format(time.RFC3339), now.Time().UTC().Format(time.RFC3339))
 	}
 	return ""
-}
-
-// warnings names what the rules allow, but the caller hardly wants: a transaction that the chain would not accept now, and payments to
-// the contract of a listed token, which nobody can usually take back.
-func (j job) warnings() (all []string) {
-	if j.untimely != "" {
-		all = append(all, j.untimely)
-	}
-	t := &j.Command.Transfer
-	rules := j.state.Wallets().Of(j.use.Name).Rules.Chain(t.ChainID)
-	if rules == nil || t.Kind != fsm.KindTransfer && t.Kind != fsm.KindBatch {
-		return all
-	}
-	for _, token := range rules.Tokens {
-		if slices.ContainsFunc(t.Payments, func(p fsm.Payment) bool { return p.To == token.Contract && p.Allowance == fsm.NoAllowance }) {
-			all = append(all, "a recipient is the contract or mint of "+token.Symbol+" itself, and what is paid to it is usually lost")
-		}
-	}
-	return all
 }
 
 func (j job) entry(c policy.Principal) fsm.Entry {
@@ -162,10 +142,10 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 		var j job
 		j, err = k.admit(ctx, c, r)
 		if k.noteSender(ctx, r, j); err != nil {
-			return Signed{}, k.refused(ctx, j, r, err)
+			return Signed{}, withWarnings(k.refused(ctx, j, r, err), j.warnings)
 		}
 		if signed, err = k.sign(ctx, j); !errors.Is(err, guard.ErrRulesChanged) {
-			break
+			return signed, withWarnings(err, j.warnings)
 		}
 	}
 	return signed, err
@@ -187,6 +167,9 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 			return err
 		}
 		j.Command.ID = signed.ID
+		if j.assessment.Approval != "" {
+			j.state.Wallets().Warn(&j.Command, j.Warnings)
+		}
 		_, err = k.plane.WriteRepeatable(ctx, j.use.Caller, j.Command.Command(j.use.Op))
 		return err
 	})

@@ -32,6 +32,8 @@ type Request struct {
 	Current []string
 	// CurrentCommand has them as an encoded command.
 	CurrentCommand []byte
+	// OpenIn is the state in which the request is waiting or approved; nil for any other request.
+	OpenIn *fsm.State
 }
 
 // Notes are what approvers must know beside the command, a line for each.
@@ -61,9 +63,12 @@ func (k *Keeper) request(s *fsm.State, r *fsm.ChangeRequest) Request {
 	} else if r.Ended == "" {
 		out.State = Expired
 	}
+	if out.State == Waiting || out.State == Approved {
+		out.OpenIn = s
+	}
 	for _, rule := range r.Needs {
 		q := Quorum{Approval: rule}
-		if out.State == Waiting || out.State == Approved {
+		if out.OpenIn != nil {
 			q.Have = s.Approvals().Counted(r, rule)
 			q.Can = s.Approvals().Outstanding(r, rule)
 		}

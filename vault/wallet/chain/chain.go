@@ -76,6 +76,18 @@ type DescriptorParser interface {
 	ParseDescriptor(network, text string) (string, error)
 }
 
+// RecipientChecker is a Chain on which an address itself can show that it is probably the wrong one to pay.
+type RecipientChecker interface {
+	// Doubt returns the reason as the rest of a sentence that begins with "a recipient"; empty if there is none.
+	Doubt(address string) string
+}
+
+// PartialRescuer is a Chain with assets that not even a rescue can move.
+type PartialRescuer interface {
+	// LeftBehind lists them for the approvers, as the object of a sentence.
+	LeftBehind() string
+}
+
 // Cosigner is an Account that can be one signer of several. Until it has joined them, its Address has only the extended keys.
 type Cosigner interface {
 	// Join returns the account whose addresses are those of the descriptor, which must have this account's key.

@@ -26,6 +26,9 @@ type Request struct {
 
 	// Rules are the wallet's. They say which contracts a chain decodes as batches, and which Safes count. The keeper sets them.
 	Rules *fsm.WalletRules
+	// Rescue says that the result is judged as fsm.SignRescue, which needs approvers and pays only the rescue address or the wallet.
+	// A chain then also decodes some transactions that no limit could count. The keeper sets it.
+	Rescue bool
 }
 
 // Withdrawal is the id of one payment in a transaction with several, with its confirmation if it has one.
@@ -67,6 +70,9 @@ type Decoded struct {
 	// HasID reports whether Assemble would return this id. A retry after a restore is recognised by it. It may be nil for a transaction
 	// with a nonce.
 	HasID func(id string) bool
+	// Warnings name what is visibly wrong, but is not in the Transfer. The caller and the approvers read them, so they quote no text of
+	// the caller's.
+	Warnings []string
 	// Assemble takes one signature for each input.
 	Assemble func(signatures [][]byte) (Signed, error)
 }
