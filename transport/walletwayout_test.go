@@ -17,6 +17,7 @@ type treasury struct {
 	watched
 	approver *client.Client
 	address  string
+	level    uint32
 }
 
 func treasuryRules(approvalAfter string) *vaultpb.WalletRules {
@@ -30,7 +31,7 @@ func atLevelsWithWallets(t *testing.T, test func(treasury)) {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			t.Parallel()
 			c := transporttest.Serve(t, vaulttest.StartAtLevel(t, level))
-			w := treasury{watched: watched{T: t, c: c, admin: c.Client(nil)}, approver: clientAs(c, fsm.RoleUser, "tara")}
+			w := treasury{watched: watched{T: t, c: c, admin: c.Client(nil)}, approver: clientAs(c, fsm.RoleUser, "tara"), level: level}
 			w.ok(w.admin.ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "treasury", Add: []string{"tara"}}))
 			w.address = createWallet(t, w.admin, false, treasuryRules("1")).GetAddress()
 			test(w)

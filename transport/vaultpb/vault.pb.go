@@ -16244,8 +16244,10 @@ type ChangeRequest struct {
 	// The command with the present values in place of the new ones, encoded like command. It is set where current has words, and for a
 	// wallet's rules. Nodes before release 0.5 leave it empty.
 	CurrentCommand []byte `protobuf:"bytes,50,opt,name=current_command,json=currentCommand,proto3" json:"current_command,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What looks wrong in an open request about a wallet, and what a rescue cannot move. Approvers do not sign these sentences.
+	Warnings      []string `protobuf:"bytes,60,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeRequest) Reset() {
@@ -16414,6 +16416,13 @@ func (x *ChangeRequest) GetCurrent() []string {
 func (x *ChangeRequest) GetCurrentCommand() []byte {
 	if x != nil {
 		return x.CurrentCommand
+	}
+	return nil
+}
+
+func (x *ChangeRequest) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -31108,7 +31117,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"`\n" +
 	"\fRequestReply\x12:\n" +
 	"\arequest\x18\x01 \x01(\v2 .conclave.vault.v1.ChangeRequestR\arequest\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x88\x05\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xa4\x05\n" +
 	"\rChangeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
@@ -31132,7 +31141,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05basis\x18\x11 \x01(\fR\x05basis\x12\x16\n" +
 	"\x06reason\x18( \x01(\tR\x06reason\x12\x18\n" +
 	"\acurrent\x18) \x03(\tR\acurrent\x12'\n" +
-	"\x0fcurrent_command\x182 \x01(\fR\x0ecurrentCommand\"D\n" +
+	"\x0fcurrent_command\x182 \x01(\fR\x0ecurrentCommand\x12\x1a\n" +
+	"\bwarnings\x18< \x03(\tR\bwarnings\"D\n" +
 	"\x06Quorum\x12\x14\n" +
 	"\x05needs\x18\x01 \x01(\tR\x05needs\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\tR\x04have\x12\x10\n" +

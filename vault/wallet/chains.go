@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet/tron"
 )
 
-// chains has one entry for each row of fsm's table of families. No other file imports a chain's package.
+// chains has one entry for each row of fsm's table of families. No other file of this package imports a chain's package.
 var chains = []chain.Chain{
 	ethereum.Chain{},
 	bitcoin.Chain{},

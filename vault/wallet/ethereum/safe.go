@@ -3,6 +3,7 @@ package ethereum
 import (
 	"fmt"
 	"math/big"
+	"slices"
 )
 
 // SafeTransaction is a call that a Safe makes for its owners. It is never a delegatecall, and pays no refund.
@@ -73,6 +74,21 @@ func decodeSafeCall(c Call, args *arguments, depth int) (*SafeTransaction, error
 
 func refusedHash(field, what string) error {
 	return refused(field, "%s approves something for a Safe without showing it; sign the typed message SafeTx instead", what)
+}
+
+// dropDataGas removes an undeclared dataGas from a SafeTx. It is the former name of baseGas, and safe-eth-py writes both.
+func dropDataGas(declared []member, message value) (warnings []string) {
+	if slices.ContainsFunc(declared, func(m member) bool { return m.name == "dataGas" }) {
+		return nil
+	}
+	if unused := message.get("dataGas"); unused.given() {
+		var r reader
+		if stated, signed := r.number(unused), r.number(message.get("baseGas")); r.err != nil || stated.Cmp(signed) != 0 {
+			warnings = []string{"the message's dataGas and baseGas disagree, and only baseGas is signed"}
+		}
+	}
+	delete(message.members, "dataGas")
+	return warnings
 }
 
 // decodeSafeMessage reads the message of type SafeTx.

@@ -42,7 +42,7 @@ func (a account) decode(r chain.Request) (d decoded, err error) {
 	case len(r.Transaction) > 0:
 		digest, err = d.readTransaction(a, r, sender)
 	case len(r.TypedData) > 0:
-		digest, err = d.readTypedData(r.TypedData, r.Rules)
+		digest, err = d.readTypedData(r)
 	default:
 		digest, err = d.readMessage(r.Message)
 	}
@@ -123,6 +123,9 @@ func (d *decoded) readTransaction(a account, r chain.Request, sender Address) (d
 	case SafeCall:
 		t.Method, t.Data = call.Method, call.Data
 		describeSafe(&t, call.Safe)
+		if call.Method == execTransaction && len(t.Payments) == 0 && rescuesSafe(r, t.ChainID, call.Safe) {
+			t.Kind, t.Payments, t.Inner, t.Details = fsm.KindTransfer, t.Inner, nil, []string{fsm.TakenFrom + t.Contract}
+		}
 	default:
 		return digest, fmt.Errorf("%w: the transaction has no receiver, so it would create a contract", chain.ErrRefused)
 	}
@@ -164,14 +167,16 @@ func describeSafe(t *fsm.Transfer, s *SafeTransaction) {
 
 // countedTransfer describes a SafeTx as a transaction of the Safe itself, if the rules, which may be nil, count that Safe and the inner
 // call only pays. The Safe executes at most one message for each nonce. Its execTransaction names no nonce, and so never counts.
-func countedTransfer(rules *fsm.WalletRules, m *TypedData) (t fsm.Transfer, counts bool) {
-	s := m.Safe
+// A rescue describes the payment of any listed Safe in the same way.
+func countedTransfer(r chain.Request, m *TypedData) (t fsm.Transfer, counts bool) {
+	s, rules := m.Safe, r.Rules
 	if s == nil || rules == nil || !s.Nonce.IsUint64() {
 		return t, false
 	}
 	listed := rules.Chain(m.ChainID)
 	_, ofToken := tokenCalls[s.Inner.Kind]
-	if listed == nil || !slices.Contains(listed.CountedSafes, spelled(s.Safe)) || !ofToken && s.Inner.Kind != Transfer {
+	counted := listed != nil && slices.Contains(listed.CountedSafes, spelled(s.Safe)) && (ofToken || s.Inner.Kind == Transfer)
+	if !counted && !rescuesSafe(r, m.ChainID, s) {
 		return t, false
 	}
 	t = fsm.Transfer{Kind: fsm.KindTransfer, ChainID: m.ChainID, From: spelled(s.Safe), BySafe: true, Payments: payments(s.Inner)}
@@ -183,12 +188,13 @@ func countedTransfer(rules *fsm.WalletRules, m *TypedData) (t fsm.Transfer, coun
 	return t, true
 }
 
-func (d *decoded) readTypedData(text []byte, rules *fsm.WalletRules) (digest [32]byte, _ error) {
-	m, err := ParseTypedData(text)
+func (d *decoded) readTypedData(r chain.Request) (digest [32]byte, _ error) {
+	m, err := ParseTypedData(r.TypedData)
 	if err != nil {
 		return digest, err
 	}
-	if t, counts := countedTransfer(rules, m); counts {
+	d.Warnings = m.Warnings
+	if t, counts := countedTransfer(r, m); counts {
 		nonce := m.Safe.Nonce.Uint64()
 		d.signsMessage(t, m.Digest)
 		d.Command.Nonce, d.Command.Consumes = &nonce, []string{fsm.ConsumedNonce(t.ChainID, t.From, nonce)}

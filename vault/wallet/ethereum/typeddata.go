@@ -18,6 +18,7 @@ type TypedData struct {
 	Safe       *SafeTransaction // of the type SafeTx
 	Allowances []Allowance      // of ERC-2612, DAI, Permit2 and EIP-3009
 	Expires    fsm.Time         // of the allowances; zero: never
+	Warnings   []string         // as in chain.Decoded
 }
 
 // Field is a value of a typed message, such as details.amount. Both strings are printable ASCII.
@@ -63,6 +64,9 @@ func ParseTypedData(text []byte) (*TypedData, error) {
 		return nil, invalid("primaryType", "%.64q is not the name of a message in types", d.PrimaryType)
 	}
 	message, h := v.get("message"), newHasher(types)
+	if d.PrimaryType == "SafeTx" {
+		d.Warnings = dropDataGas(types[d.PrimaryType], message)
+	}
 	sum, err := h.encode(d.PrimaryType, message)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,9 @@ var (
 	memoProgram      = address(base58.Decode("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr"))
 )
 
+// rentSysvar is an account that creating a token account once needed, and that some libraries still name.
+var rentSysvar = address(base58.Decode("SysvarRent111111111111111111111111111111111"))
+
 func isBase58(text string) bool { return strings.Trim(text, base58Digits) == "" }
 
 // parseAddress reads the only spelling that an address has. It has no checksum.
@@ -44,12 +47,20 @@ func parseAddress(text string) (address, error) {
 
 func (a address) String() string { return base58.Encode(a[:]) }
 
-// tokenAccount derives the associated token account of an owner. It is the first hash that is not on the curve, so it has no private key.
-func tokenAccount(owner, mint address) address {
+// onCurve reports whether the address can have a private key.
+func (a address) onCurve() bool {
+	_, err := new(edwards25519.Point).SetBytes(a[:])
+	return err == nil
+}
+
+// token is a mint, with the program that keeps its accounts.
+type token struct{ program, mint address }
+
+// account derives the associated token account of an owner. It is the first hash that is not on the curve, so it has no private key.
+func (t token) account(owner address) address {
 	for bump := byte(255); ; bump-- { // every second hash will do
-		seeds := slices.Concat(owner[:], tokenProgram[:], mint[:], []byte{bump}, accountProgram[:], []byte("ProgramDerivedAddress"))
-		hash := sha256.Sum256(seeds)
-		if _, err := new(edwards25519.Point).SetBytes(hash[:]); err != nil {
+		seeds := slices.Concat(owner[:], t.program[:], t.mint[:], []byte{bump}, accountProgram[:], []byte("ProgramDerivedAddress"))
+		if hash := address(sha256.Sum256(seeds)); !hash.onCurve() {
 			return hash
 		}
 	}

@@ -11,7 +11,11 @@ import (
 // Chain implements chain.Chain.
 type Chain struct{}
 
-var _ chain.KeyImporter = Chain{}
+var (
+	_ chain.KeyImporter      = Chain{}
+	_ chain.RecipientChecker = Chain{}
+	_ chain.PartialRescuer   = Chain{}
+)
 
 // Family implements chain.Chain.
 func (Chain) Family() fsm.Family { return fsm.Solana }
@@ -40,6 +44,21 @@ func (Chain) Open(a fsm.Account, publicKey []byte, _ uint32) (chain.Account, err
 func (Chain) ParseAddress(_, text string) (string, error) {
 	a, err := parseAddress(text)
 	return a.String(), err
+}
+
+// Doubt implements chain.RecipientChecker. A multisig's vault is off the curve too, so this is no reason to refuse.
+func (Chain) Doubt(text string) string {
+	if a, err := parseAddress(text); err != nil || a.onCurve() {
+		return ""
+	}
+	return "is off the curve, so it has no private key: unless it is a program's vault, it is a token account or mistyped, " +
+		"and what is paid to it may be lost"
+}
+
+// LeftBehind implements chain.PartialRescuer.
+func (Chain) LeftBehind() string {
+	return "tokens in other token accounts than the wallet's associated ones, Token-2022 tokens with a transfer hook or a confidential " +
+		"balance, the rent of token accounts, staked SOL, or what other programs hold"
 }
 
 type account struct{ address address }

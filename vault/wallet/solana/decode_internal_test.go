@@ -32,6 +32,8 @@ var (
 
 func filled(b byte) address { return address(bytes.Repeat([]byte{b}, 32)) }
 
+func tokenAccount(owner, mint address) address { return token{tokenProgram, mint}.account(owner) }
+
 func le64(tag []byte, n uint64) []byte { return binary.LittleEndian.AppendUint64(slices.Clone(tag), n) }
 
 func pay(to address, lamports uint64) instruction {
@@ -193,7 +195,7 @@ func TestOneOtherInstructionRefusesTheMessage(t *testing.T) {
 		{"only TransferChecked", instruction{tokenProgram, payTokens(own, 1).accounts, append(le64([]byte{13}, 1), 6)}},
 		{"Token-2022", instruction{token2022Program, payTokens(own, 1).accounts, payTokens(own, 1).data}},
 		{"Token-2022", create(customer).with(5, token2022Program)},
-		{"only CreateIdempotent", instruction{accountProgram, create(customer).accounts, nil}},
+		{"only CreateIdempotent", instruction{accountProgram, create(customer).accounts, []byte{2}}},
 		{"only SetComputeUnitLimit", instruction{budgetProgram, nil, []byte{0, 1, 0, 0, 0, 1, 0, 0, 0}}},
 		{"the program " + other.String() + " does (instruction 3)", instruction{program: other}},
 		{"12 bytes of data", longer},
@@ -298,6 +300,7 @@ func FuzzDecodeSignsOnlyWhatItHasRead(f *testing.F) {
 	}
 	f.Add(slices.Concat([]byte{1}, make([]byte, 64), compile(legacy, nil, limit(300), price(1), pay(other, 1))))
 	f.Add(compile(version1, le64([]byte{3, 0, 0, 0}, 1), pay(other, 1)))
+	f.Add(withReadOnly(1, compile(legacy, nil, budget(1, 32<<10), budget(4, 1), pay(customer, 1).and(other))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, r := range []chain.Request{request(b), {Transaction: b}} {
 			d, err := account{own}.Decode(r)

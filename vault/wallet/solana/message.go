@@ -43,6 +43,7 @@ const (
 type message struct {
 	raw          []byte
 	signers      int // the first accounts, of which the first pays the fee
+	readOnly     int // the last accounts
 	accounts     []address
 	instructions []instruction
 	priorityFee  uint64 // of version 1, in lamports
@@ -144,6 +145,7 @@ func parseMessage(b []byte) (*message, error) {
 	case tables > 0:
 		return nil, refused("the message uses an address lookup table, whose addresses the node cannot see")
 	}
+	m.readOnly = readOnlyOthers
 	return m, m.resolve(instructions)
 }
 
@@ -181,7 +183,6 @@ func (m *message) readV1(r *reader) (all []compiled) {
 }
 
 func (m *message) readSettings(r *reader, settings uint64) {
-	const kiB = 1 << 10
 	if settings&setsPriorityFee == setsPriorityFee {
 		m.priorityFee, settings = r.number(8), settings&^setsPriorityFee
 	}
@@ -194,10 +195,18 @@ func (m *message) readSettings(r *reader, settings uint64) {
 		}
 	}
 	if settings&setsHeap != 0 {
-		if heap := r.number(4); heap%kiB != 0 || heap < 32*kiB || heap > 256*kiB {
-			r.fail(invalid("the heap size must be 32 to 256 whole KiB, and not %d bytes", heap))
+		if err := checkHeap(r.number(4)); err != nil {
+			r.fail(err)
 		}
 	}
+}
+
+func checkHeap(size uint64) error {
+	const kiB = 1 << 10
+	if size%kiB != 0 || size < 32*kiB || size > 256*kiB {
+		return invalid("the heap size must be 32 to 256 whole KiB, and not %d bytes", size)
+	}
+	return nil
 }
 
 // resolve replaces positions with addresses.

@@ -33,11 +33,14 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	case m.accounts[0] != a.address:
 		return d, invalid("the fee payer is %s, and the wallet's address is %s", m.accounts[0], a.address)
 	}
-	e, err := interpret(m)
+	e, err := interpret(m, r.Rescue)
 	if err != nil {
 		return d, err
 	}
 	t := fsm.Transfer{Kind: fsm.KindTransfer, From: a.address.String(), Memo: string(e.memo)}
+	for _, reference := range e.references { // like a memo, it can decide who is credited, so an approval covers it
+		t.Details = append(t.Details, "reference "+reference.String())
+	}
 	if t.Payments, err = e.payments(r); err != nil {
 		return d, err
 	}
@@ -57,22 +60,22 @@ func (e *effects) payments(r chain.Request) (all []fsm.Payment, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	owners := map[address]map[address]address{} // by mint, and then by token account
+	owners := map[token]map[address]address{} // by token, and then by token account
 	for _, t := range e.transfers {
 		p, to := fsm.Payment{Amount: fsm.UnitsOf(new(big.Int).SetUint64(t.amount))}, t.to
-		if t.mint != nil {
+		if t.token != nil {
 			if err := t.checkDecimals(r.Rules); err != nil {
 				return nil, err
 			}
-			if owners[*t.mint] == nil {
-				owners[*t.mint] = byTokenAccount(candidates, *t.mint)
+			if owners[*t.token] == nil {
+				owners[*t.token] = byTokenAccount(candidates, *t.token)
 			}
-			owner, known := owners[*t.mint][t.to]
+			owner, known := owners[*t.token][t.to]
 			if !known {
 				return nil, invalid("the owner of the token account %s is not known: name them as a recipient (--recipient), or add "+
 					"CreateIdempotent to the message; a wallet pays only associated token accounts", t.to)
 			}
-			p.Token, to = t.mint.String(), owner
+			p.Token, to = t.token.mint.String(), owner
 		}
 		p.To, p.Own = to.String(), to == e.payer
 		all = append(all, p)
@@ -92,6 +95,9 @@ func (e *effects) candidates(r chain.Request) ([]address, error) {
 	for _, w := range r.Withdrawals {
 		named = append(named, w.To)
 	}
+	if r.Rescue && r.Rules != nil && r.Rules.Rescue != "" {
+		named = append(named, r.Rules.Rescue)
+	}
 	for _, text := range named {
 		a, err := parseAddress(text)
 		if err != nil {
@@ -102,10 +108,10 @@ func (e *effects) candidates(r chain.Request) ([]address, error) {
 	return all, nil
 }
 
-func byTokenAccount(owners []address, mint address) map[address]address {
+func byTokenAccount(owners []address, t token) map[address]address {
 	all := map[address]address{}
 	for _, owner := range owners {
-		all[tokenAccount(owner, mint)] = owner
+		all[t.account(owner)] = owner
 	}
 	return all
 }
@@ -115,7 +121,7 @@ func (t transfer) checkDecimals(rules *fsm.WalletRules) error {
 	if rules == nil || rules.Chain(0) == nil {
 		return nil
 	}
-	mint := t.mint.String()
+	mint := t.token.mint.String()
 	for _, token := range rules.Chain(0).Tokens {
 		if token.Contract == mint && token.Decimals != t.decimals {
 			return invalid("the transfer gives %s %d decimals, and the wallet's rules give it %d", token.Symbol, t.decimals, token.Decimals)

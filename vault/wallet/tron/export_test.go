@@ -7,7 +7,7 @@ type Description struct{ ID, Words string }
 
 // Describe has the type, the sender, the recipient and the amount in Words, or else the error.
 func Describe(raw []byte) Description {
-	t, err := parseTransaction(raw)
+	t, err := parseTransaction(raw, false)
 	if err != nil {
 		return Description{Words: err.Error()}
 	}

@@ -73,9 +73,12 @@ type transaction struct {
 	memo      string
 	feeLimit  uint64
 	expires   uint64 // in Unix milliseconds
+
+	header, body message // raw_data, and the parameter of its contract
+	schema       schema  // of the body
 }
 
-func parseTransaction(raw []byte) (t transaction, _ error) {
+func parseTransaction(raw []byte, rescue bool) (t transaction, _ error) {
 	m, err := rawSchema.read(raw)
 	switch {
 	case err != nil:
@@ -88,9 +91,11 @@ func parseTransaction(raw []byte) (t transaction, _ error) {
 		return t, fmt.Errorf("%w: the memo is not text in UTF-8", chain.ErrRefused)
 	}
 	t = transaction{raw: raw, memo: string(m.blobs["data"]), feeLimit: m.numbers["fee_limit"], expires: m.numbers["expiration"]}
-	if t.contract, m, err = readContract(m.blobs["contract"]); err != nil {
+	t.header = m
+	if err := t.readContract(m.blobs["contract"], rescue); err != nil {
 		return t, err
 	}
+	m = t.body
 	if t.owner, err = m.address("owner_address"); err != nil {
 		return t, err
 	}
@@ -100,8 +105,8 @@ func parseTransaction(raw []byte) (t transaction, _ error) {
 		t.to, err = m.address("to_address")
 	case triggerType:
 		err = t.readTokenTransfer(m)
-	default:
-		if m.numbers["resource"] != energy {
+	case delegateType, undelegateType:
+		if reclaims := rescue && t.contract == undelegateType; m.numbers["resource"] != energy && !reclaims {
 			return t, fmt.Errorf("%w: the resource of %s is not ENERGY", chain.ErrRefused, m.name)
 		}
 		t.amount = new(big.Int).SetUint64(m.numbers["balance"])
@@ -110,27 +115,34 @@ func parseTransaction(raw []byte) (t transaction, _ error) {
 	return t, err
 }
 
-// readContract returns a contract's type, and the message in its parameter.
-func readContract(b []byte) (uint64, message, error) {
+// readContract reads a contract's type, and the message in its parameter.
+func (t *transaction) readContract(b []byte, rescue bool) error {
 	contract, err := contractSchema.read(b)
 	if err != nil {
-		return 0, message{}, err
+		return err
 	}
 	parameter, err := parameterSchema.read(contract.blobs["parameter"])
 	if err != nil {
-		return 0, message{}, err
+		return err
 	}
 	kind, url := contract.numbers["type"], string(parameter.blobs["type_url"])
 	s, known := contracts[kind]
+	if unstakes, is := rescueContracts[kind]; is {
+		if !rescue {
+			return fmt.Errorf("%w: an active Tron wallet only pays and delegates, and %s is for a rescue", chain.ErrRefused, unstakes.name)
+		}
+		s, known = unstakes, true
+	}
 	if !known {
 		const format = "%w: the contract has the type %d (%.60q), and a Tron wallet only pays TRX and TRC-20 tokens, and delegates energy"
-		return 0, message{}, fmt.Errorf(format, chain.ErrRefused, kind, strings.TrimPrefix(url, typeURL))
+		return fmt.Errorf(format, chain.ErrRefused, kind, strings.TrimPrefix(url, typeURL))
 	}
 	if url != typeURL+s.name {
-		return 0, message{}, fmt.Errorf("the contract has the type %s, but its parameter is %.100q", s.name, url)
+		return fmt.Errorf("the contract has the type %s, but its parameter is %.100q", s.name, url)
 	}
-	m, err := s.read(parameter.blobs["value"])
-	return kind, m, err
+	t.contract, t.schema = kind, s
+	t.body, err = s.read(parameter.blobs["value"])
+	return err
 }
 
 func (t *transaction) readTokenTransfer(m message) (err error) {

@@ -2,9 +2,11 @@ package tron
 
 import (
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -21,11 +23,11 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	if len(r.Transaction) == 0 {
 		return d, fmt.Errorf("wallet %s is for tron: it signs a transaction, and no message or PSBT", r.Name)
 	}
-	raw, err := readInput(r.Transaction)
+	raw, rawData, err := readInput(r.Transaction)
 	if err != nil {
 		return d, fmt.Errorf("the transaction: %w", err)
 	}
-	t, err := parseTransaction(raw)
+	t, err := parseTransaction(raw, r.Rescue)
 	if err != nil {
 		return d, fmt.Errorf("the transaction: %w", err)
 	}
@@ -49,8 +51,24 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	d.Inputs = []hsm.WalletInput{sender.Signing(t.id()).ForWallet()}
 	d.HasID = func(id string) bool { return id == fmt.Sprintf("%x", t.id()) }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) { return t.assemble(signatures[0]) }
-	d.Command.Transfer, err = t.transfer(r.ToPath != "")
+	d.Warnings = t.warnings(rawData)
+	if own := r.ToPath != ""; r.Rescue && t.reclaims(own) {
+		d.Command.Transfer, err = t.reclamation()
+	} else {
+		d.Command.Transfer, err = t.transfer(own)
+	}
 	return d, err
+}
+
+func (t *transaction) warnings(rawData json.RawMessage) (all []string) {
+	if names := t.disagreements(rawData); len(names) > 0 {
+		all = append(all, "the transaction's raw_data and raw_data_hex disagree in "+strings.Join(names, ", ")+
+			", and only raw_data_hex is signed: encode the transaction again after you edit it")
+	}
+	if t.contract == triggerType && t.feeLimit == 0 {
+		all = append(all, "the token transfer has no fee_limit, so it will probably fail for lack of energy: build it with one")
+	}
+	return all
 }
 
 // sender returns the key at the request's path, if that is the transaction's owner.

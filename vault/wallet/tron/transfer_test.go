@@ -192,6 +192,7 @@ func TestTheFormsOfInput(t *testing.T) {
 	for says, text := range map[string]string{
 		"txID is not the hash": strings.Replace(object, "3132", "3133", 1),
 		"no raw_data_hex":      fmt.Sprintf(`{"txID": "%x"}`, sha256.Sum256(b)),
+		"get_sign_weight":      `{"txID": "", "raw_data": {}, "signature": []}`,
 		"balance is not":       `{"Error": "balance is not sufficient"}`,
 		"both":                 `{"raw_data_hex": "00", "transaction": ` + object + "}",
 		"not the JSON":         object + object,
@@ -252,6 +253,7 @@ func encodings(x fsm.Transfer) (all [][]byte) {
 func FuzzInput(f *testing.F) {
 	f.Add(fmt.Sprintf(`{"transaction": {"txID": "%s", "raw_data_hex": "%x"}}`, "", raw(payment)))
 	f.Add(hex.EncodeToString(raw(payment)))
+	f.Add(paymentJSON)
 	f.Fuzz(func(t *testing.T, text string) {
 		if d, err := wallet.Decode(chain.Request{Transaction: []byte(text)}); err == nil && d.Command.Transfer.From != first {
 			t.Errorf("%q is from %s", text, d.Command.Transfer.From)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/wallet"
 )
 
@@ -86,9 +84,10 @@ type listChange struct {
 	file        string
 	add, remove []string
 
-	client *client.Client
-	kind   fsm.ListKind
-	last   *vaultpb.AddressListsReply
+	client  *client.Client
+	kind    fsm.ListKind
+	skipped string // says which addresses of other chains were left out; empty: none
+	last    *vaultpb.AddressListsReply
 }
 
 func setAddressListCommand(e *cli.Env) *cobra.Command {
@@ -108,7 +107,7 @@ func setAddressListCommand(e *cli.Env) *cobra.Command {
 
 Denying an address, or removing one from an allow list, takes effect at once, like a revocation. The opposite needs the approvers of every
 wallet that uses the list, and exits with code 5 until they agree; then run the command again. If a change does both, the restriction
-is applied first.`
+is applied first. A deny list skips the valid addresses of other chains, and reports them.`
 	c.Example = "  conclave wallet set-address-list sanctions --kind deny --chain ethereum \\\n    --file sdn.txt"
 	f := c.Flags()
 	f.StringVar(&l.Kind, "kind", "", "of a new list: `allow` or deny")
@@ -146,6 +145,9 @@ func (l *listChange) run(ctx context.Context, e *cli.Env) (err error) {
 	add, remove, err := l.wanted(e, has)
 	if err != nil {
 		return err
+	}
+	if l.skipped != "" {
+		e.Say("%s", l.skipped)
 	}
 	tighter, looser := remove, add
 	if l.kind.Deny {
@@ -217,10 +219,10 @@ func without(some, others []string) []string {
 // wanted returns the addresses to add and to remove, sorted.
 func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err error) {
 	if l.file == "" {
-		if add, err = l.spelled("--add, item", l.add); err != nil {
+		if add, err = l.spelled("--add, item", l.add, l.kind.Deny); err != nil {
 			return nil, nil, err
 		}
-		if remove, err = l.spelled("--remove, item", l.remove); err == nil && len(without(add, remove)) != len(add) {
+		if remove, err = l.spelled("--remove, item", l.remove, false); err == nil && len(without(add, remove)) != len(add) {
 			err = cli.BadArgument("--add and --remove name the same address", "")
 		}
 		if absent := without(remove, has); len(absent) > 0 { // a mistyped address would leave the intended one in the list
@@ -232,36 +234,12 @@ func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := l.spelled(l.file+", line", strings.Split(strings.ReplaceAll(string(textfile.Text(file)), "\r", "\n"), "\n"))
+	entries, unit := listEntries(file)
+	all, err := l.spelled(l.file+", "+unit, entries, l.kind.Deny)
 	if err == nil && len(all) == 0 { // as a download that has failed leaves it
 		err = cli.BadArgument(l.file+" has no address; to empty a list, name its addresses with --remove", "")
 	}
 	return without(all, has), without(has, all), err
-}
-
-// around is what spreadsheets and web pages leave at the ends of an address, visible or not.
-func around(r rune) bool {
-	return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) || strings.ContainsRune(`",;`, r)
-}
-
-// spelled returns the distinct addresses as the cluster stores them.
-func (l *listChange) spelled(where string, texts []string) (all []string, _ error) {
-	for i, text := range texts {
-		text, _, _ = strings.Cut(text, "#")
-		if text = strings.TrimFunc(text, around); text == "" {
-			continue
-		}
-		address, err := wallet.ListedAddress(l.kind, text)
-		if err != nil {
-			return nil, cli.BadArgument(fmt.Sprintf("%s %d: %v", where, i+1, err), "one address on each line, without a header or other columns")
-		}
-		all = append(all, address)
-	}
-	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > fsm.MaxListed {
-		return nil, cli.BadArgument(fmt.Sprintf("there are %d addresses, and a list holds %d", len(all), fsm.MaxListed), "")
-	}
-	return all, nil
 }
 
 // stage labels the pieces with their hash, so that a second run continues the same change.

@@ -56,6 +56,8 @@ func effect(o cli.Object) any {
 	}
 	if contract := cli.TextOf(o.Get("contract")); contract != "" {
 		parts = append(parts, cli.TextOf(o.Get("method"))+" on "+contract)
+	} else if method := cli.TextOf(o.Get("method")); method != "" {
+		parts = append(parts, method)
 	}
 	if replaced := cli.TextOf(o.Get("replaces")); replaced != "" {
 		parts = append(parts, fmt.Sprintf("replaces %.12s", replaced))

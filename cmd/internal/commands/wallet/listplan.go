@@ -12,6 +12,7 @@ import (
 type ListPlan struct {
 	Exists      bool
 	Add, Remove []string // sorted
+	Skipped     string   // says which addresses of other chains a deny list leaves out; empty: none
 
 	change listChange
 }
@@ -29,8 +30,8 @@ func PlanList(ctx context.Context, c *client.Client, about wallet.ListChange, ad
 	if addresses == nil {
 		return p, nil
 	}
-	all, err := p.change.spelled("address", addresses)
-	p.Add, p.Remove = without(all, has), without(has, all)
+	all, err := p.change.spelled("address", addresses, p.change.kind.Deny)
+	p.Add, p.Remove, p.Skipped = without(all, has), without(has, all), p.change.skipped
 	return p, err
 }
 
