@@ -43,15 +43,25 @@ func drawAddress(t *rapid.T) sol.PublicKey {
 	return sol.PublicKey(rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(t, "address"))
 }
 
+func drawReference(t *rapid.T, in sol.Instruction) sol.Instruction {
+	if !rapid.Bool().Draw(t, "reference") {
+		return in
+	}
+	reference := sol.Meta(sol.PublicKey(bytes.Repeat([]byte{0x77}, 32)))
+	return sol.NewInstruction(in.ProgramID(), append(in.Accounts(), reference), must(in.Data()))
+}
+
 func drawPayment(t *rapid.T) []sol.Instruction {
 	to, amount := rapid.SampledFrom([]sol.PublicKey{own, customer, drawAddress(t)}).Draw(t, "to"), rapid.Uint64().Draw(t, "amount")
 	if rapid.Bool().Draw(t, "SOL") {
-		return []sol.Instruction{system.NewTransferInstruction(amount, own, to).Build()}
+		return []sol.Instruction{drawReference(t, system.NewTransferInstruction(amount, own, to).Build())}
 	}
 	mint := drawAddress(t)
-	all := []sol.Instruction{payTokens(own, to, mint, amount, rapid.Byte().Draw(t, "decimals"))}
+	all := []sol.Instruction{drawReference(t, payTokens(own, to, mint, amount, rapid.Byte().Draw(t, "decimals")))}
 	if to != own && to != customer || rapid.Bool().Draw(t, "create") {
-		all = append(all, ata.NewCreateIdempotentInstruction(own, to, mint).Build())
+		all = append(all, rapid.SampledFrom([]sol.Instruction{
+			ata.NewCreateIdempotentInstruction(own, to, mint).Build(), ata.NewCreateInstruction(own, to, mint).Build(),
+		}).Draw(t, "creation"))
 	}
 	return all
 }
@@ -81,6 +91,10 @@ func drawTransaction(t *rapid.T, all ...sol.Instruction) *sol.Transaction {
 			all = append(all, budget.NewSetComputeUnitLimitInstruction(units).Build())
 		case i == 1:
 			all = append(all, budget.NewSetComputeUnitPriceInstruction(price).Build())
+		case i == 2:
+			all = append(all, budget.NewSetLoadedAccountsDataSizeLimitInstruction(units).Build())
+		default:
+			all = append(all, budget.NewRequestHeapFrameInstruction(64<<10).Build())
 		}
 	}
 	options := []sol.TransactionOption{sol.TransactionPayer(own), sol.TransactionMessageVersion(version)}

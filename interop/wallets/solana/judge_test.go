@@ -41,6 +41,8 @@ type reading struct {
 	created  []fsm.Payment // only Token and To
 	limits   []uint32
 	prices   []uint64
+
+	heaps, dataLimits int
 }
 
 // judge returns the transfer and the fee of a transaction, or false if a wallet must not sign it.
@@ -68,7 +70,7 @@ func judge(tx *sol.Transaction, payer sol.PublicKey, recipients []sol.PublicKey)
 	unpaid := func(c fsm.Payment) bool {
 		return !slices.ContainsFunc(r.transfer.Payments, func(p fsm.Payment) bool { return p.Token == c.Token && p.To == c.To })
 	}
-	budgets := max(len(r.limits), len(r.prices))
+	budgets := max(len(r.limits), len(r.prices), r.heaps, r.dataLimits)
 	fee := number(5000 + 2_039_280*uint64(len(r.created)))
 	if priority := m.TransactionConfig.PriorityFee; priority != nil {
 		fee.Add(fee, number(*priority))
@@ -90,12 +92,21 @@ func (r *reading) add(program sol.PublicKey, accounts []*sol.AccountMeta, data [
 		return first && len(data) > 0 && len(data) <= fsm.MaxMemo && utf8.Valid(data) &&
 			!slices.ContainsFunc(accounts, func(a *sol.AccountMeta) bool { return a.PublicKey != r.payer })
 	}
+	if program == sol.SPLAssociatedTokenAccountProgramID { // solana-go builds only the newest spelling
+		if len(accounts) == 7 && accounts[6].PublicKey == sol.SysVarRentPubkey {
+			accounts = accounts[:6]
+		}
+		if len(data) == 0 {
+			data = []byte{ata.Instruction_Create}
+		}
+	}
 	var again sol.Instruction
 	switch in := decodeInstruction(program, accounts, data).(type) {
 	case *system.Transfer:
 		to := in.GetRecipientAccount().PublicKey
 		again = system.NewTransferInstruction(*in.Lamports, r.payer, to).Build()
 		r.pays("", to, *in.Lamports)
+		accounts = r.withoutReferences(accounts, 2)
 	case *token.TransferChecked:
 		mint := in.GetMintAccount().PublicKey
 		i := slices.IndexFunc(r.owners, func(o sol.PublicKey) bool { return tokenAccount(o, mint) == in.GetDestinationAccount().PublicKey })
@@ -104,9 +115,20 @@ func (r *reading) add(program sol.PublicKey, accounts []*sol.AccountMeta, data [
 		}
 		again = payTokens(r.payer, r.owners[i], mint, *in.Amount, *in.Decimals)
 		r.pays(mint.String(), r.owners[i], *in.Amount)
+		accounts = r.withoutReferences(accounts, 4)
 	case *ata.CreateIdempotent:
 		again = ata.NewCreateIdempotentInstruction(r.payer, in.Wallet, in.Mint).Build()
 		r.created = append(r.created, fsm.Payment{Token: in.Mint.String(), To: in.Wallet.String()})
+	case *ata.Create:
+		again = ata.NewCreateInstruction(r.payer, in.Wallet, in.Mint).Build()
+		r.created = append(r.created, fsm.Payment{Token: in.Mint.String(), To: in.Wallet.String()})
+	case *budget.RequestHeapFrame:
+		if in.HeapSize%1024 != 0 || in.HeapSize < 32<<10 || in.HeapSize > 256<<10 {
+			return false
+		}
+		again, r.heaps = budget.NewRequestHeapFrameInstruction(in.HeapSize).Build(), r.heaps+1
+	case *budget.SetLoadedAccountsDataSizeLimit:
+		again, r.dataLimits = budget.NewSetLoadedAccountsDataSizeLimitInstruction(in.Bytes).Build(), r.dataLimits+1
 	case *budget.SetComputeUnitLimit:
 		again, r.limits = budget.NewSetComputeUnitLimitInstruction(in.Units).Build(), append(r.limits, in.Units)
 	case *budget.SetComputeUnitPrice:
@@ -116,6 +138,20 @@ func (r *reading) add(program sol.PublicKey, accounts []*sol.AccountMeta, data [
 	}
 	same := func(a, b *sol.AccountMeta) bool { return a.PublicKey == b.PublicKey }
 	return again.ProgramID() == program && bytes.Equal(must(again.Data()), data) && slices.EqualFunc(again.Accounts(), accounts, same)
+}
+
+// withoutReferences notes the read-only accounts after the first n. It leaves a writable one in, so that the comparison fails.
+func (r *reading) withoutReferences(accounts []*sol.AccountMeta, n int) []*sol.AccountMeta {
+	for _, a := range accounts[n:] {
+		switch detail := "reference " + a.PublicKey.String(); {
+		case a.PublicKey == r.payer:
+		case a.IsWritable:
+			return accounts
+		case !slices.Contains(r.transfer.Details, detail):
+			r.transfer.Details = append(r.transfer.Details, detail)
+		}
+	}
+	return accounts[:n]
 }
 
 func (r *reading) pays(mint string, to sol.PublicKey, amount uint64) {
