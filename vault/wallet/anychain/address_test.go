@@ -30,7 +30,8 @@ func TestATypingErrorIsNoAddressOfAnotherChain(t *testing.T) {
 			t.Errorf("%s: %s is not recognised", name, text)
 		}
 		for i := range text {
-			for _, typo := range []string{text[:i], text[:i] + text[i+1:], text[:i] + "3" + text[i+1:], text[:i] + "3" + text[i:]} {
+			cut := text[:min(i, 42)] // 43 or 44 digits of base58 are a valid Solana address, whatever they were cut from
+			for _, typo := range []string{cut, text[:i] + text[i+1:], text[:i] + "3" + text[i+1:], text[:i] + "3" + text[i:]} {
 				if typo != text && anychain.IsAddress(typo) {
 					t.Errorf("%s: %s passes for an address", name, typo)
 				}
