@@ -123,7 +123,7 @@ func TestHeadlines(t *testing.T) {
 		{coins, "Pay 0.00000005 BTC on Bitcoin to bc1qw5…f3t4"},
 		{fsm.SignTransfer{Name: "hot", Transfer: fsm.Transfer{Kind: fsm.KindMessage, Data: []byte("Log\nin")}}, `Sign the message "Log\nin"`},
 		{fsm.SetRescue{Name: "hot", Plan: &fsm.RescuePlan{By: "bob", To: shop, For: day}},
-			"Let bob move all funds of wallet hot to 0x6666…6666, for 24 hours"},
+			"Let bob move the funds of wallet hot to 0x6666…6666, for 24 hours"},
 		{fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, After: 30 * day}, "Destroy all versions of key k after 30 days"},
 		{fsm.ChangeKey{Name: "k", Action: fsm.ActionResume, Version: 2}, "Resume version 2 of key k"},
 		{fsm.UpdateKey{Name: "k", Purpose: new("x"), SetLabels: []fsm.Label{{Name: "env", Value: "a"}, {Name: "users", Value: "eve"}}},

@@ -16,6 +16,9 @@ import (
 func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time) []fsm.Term {
 	why, differences, _ := strings.Cut(r.GetWhy(), "\n")
 	b.Reported = notes(b.Command, why, r.GetQuorums())
+	for _, text := range r.GetWarnings() {
+		b.Reported = append(b.Reported, warning(nodeWarning, text))
+	}
 	was, err := fsm.DecodeCommand(r.GetCurrentCommand())
 	current := printedTerms(r.GetCurrent())
 	if err == nil && reflect.TypeOf(was) == reflect.TypeOf(b.Command) {

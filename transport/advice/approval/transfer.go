@@ -57,7 +57,7 @@ func walletAct(command fsm.Command, terms []fsm.Term) string {
 		return "let wallet " + string(c.Name) + " sign again"
 	case fsm.SetRescue:
 		if p := c.Plan; p != nil {
-			return fmt.Sprintf("let %s move all funds of wallet %s to %s, for %s", p.By, c.Name, Short(p.To), plain.Duration(p.For))
+			return fmt.Sprintf("let %s move the funds of wallet %s to %s, for %s", p.By, c.Name, Short(p.To), plain.Duration(p.For))
 		}
 	}
 	return ""
@@ -95,6 +95,9 @@ func transferAct(c fsm.SignTransfer, terms []fsm.Term) string {
 	var parts []string
 	switch t.Kind {
 	case fsm.KindTransfer, fsm.KindBatch:
+		if len(t.Payments) == 0 && len(t.Details) == 1 { // a rescue frees the wallet's own funds, such as a stake
+			return phrase(t.Details[0], on)
+		}
 		act := cmp.Or(payments(c.Terms, t.Payments, on), phrase("sign a transaction", on, "that pays only a fee"))
 		if owner := t.Owner(); owner != "" {
 			act += ", from the tokens of " + Short(owner)

@@ -23,6 +23,9 @@ const (
 	namedNew = 5
 
 	paidBefore, limitLeft = "paid before", "limit"
+
+	// nodeWarning names each of a request's warnings.
+	nodeWarning = "warning"
 )
 
 // Lookalike names the warning of a new address that a headline shows like a known one.
@@ -73,7 +76,10 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 		if ws.known[b.Wallet] == nil {
 			ws.known[b.Wallet] = ws.ask(ctx, b.Wallet)
 		}
-		facts = slices.Concat(facts, toContracts(c), ws.known[b.Wallet].signedBefore(c), ws.known[b.Wallet].paid(c.Transfer))
+		if !slices.ContainsFunc(b.Reported, func(f Fact) bool { return f.Name == nodeWarning }) { // a node before release 0.5 sends none
+			facts = append(facts, toContracts(c)...)
+		}
+		facts = slices.Concat(facts, ws.known[b.Wallet].signedBefore(c), ws.known[b.Wallet].paid(c.Transfer))
 		if _, rescues := b.Command.(fsm.SignRescue); !rescues { // no limit applies to a rescue
 			facts = append(facts, ws.known[b.Wallet].limits(c)...)
 		}
