@@ -16,7 +16,6 @@ import (
 	"github.com/go-chi/chi/v5"
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/smallstep/certificates/acme"
-	"github.com/smallstep/certificates/acme/api"
 	store "github.com/smallstep/certificates/acme/db/nosql"
 	"github.com/smallstep/certificates/authority"
 	"github.com/smallstep/certificates/authority/config"
@@ -31,9 +30,16 @@ import (
 // prefix is the first part of every path. The second is the template's name.
 const prefix = "acme"
 
+// renewalWindow is how long before expiry Debian's certbot renews by default, whatever the certificate's lifetime.
+const renewalWindow = 30 * 24 * time.Hour
+
 // newHandler puts the library together. Of step-ca's API only ACME is routed.
 func newHandler(ca *remote, s settings, hosts acme.Client) (_ http.Handler, closeFile func(), err error) {
 	life := ca.template.GetLife().AsDuration()
+	if life <= renewalWindow {
+		ca.log.Warn("clients that renew 30 days before expiry, such as Debian's certbot, will renew at every run: "+
+			"give the template a longer --life, or configure the clients; see: conclave help acme", "template", s.template, "life", life)
+	}
 	step, err := authority.NewEmbedded(authority.WithConfig(&config.Config{
 		DB: &db.Config{Type: nosql.BBoltDriver, DataSource: s.file},
 		AuthorityConfig: &config.AuthConfig{Backdate: &provisioner.Duration{Duration: backdate}, Provisioners: provisioner.List{&provisioner.ACME{
@@ -53,7 +59,7 @@ func newHandler(ca *remote, s settings, hosts acme.Client) (_ http.Handler, clos
 		return nil, nil, fmt.Errorf("preparing %s: %w", s.file, err)
 	}
 	checker, links, routes := validator{hosts}, acme.NewLinker(s.name, prefix), chi.NewRouter()
-	routes.Route("/"+prefix, func(r chi.Router) { api.Route(r) })
+	routes.Route("/"+prefix, route)
 	return observe(ca.log, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		routes.ServeHTTP(w, r.WithContext(acme.NewContext(authority.NewContext(r.Context(), step), kept, checker, links, nil)))
 	})), closeFile, nil

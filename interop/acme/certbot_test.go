@@ -21,8 +21,11 @@ func says(t *testing.T, got, want string) {
 
 // TestCertbot plays the page. A proxy stands for the network: in it, port 80 of one name is certbot's, and every other name is somebody else's.
 func TestCertbot(t *testing.T) {
-	c, port, challenges := rig.Start(t), fmt.Sprint(rig.Port(t)), fmt.Sprint(rig.Port(t))
 	build(t)
+	if !rig.Isolated(t) { // certbot defaults to a public CA
+		return
+	}
+	c, port, challenges := rig.Start(t), fmt.Sprint(rig.Port(t)), fmt.Sprint(rig.Port(t))
 	var others atomic.Int32
 	toCertbot := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Host = "127.0.0.1:" + challenges }}
 	network := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -78,7 +81,20 @@ func TestCertbot(t *testing.T) {
 
 	server.Stop() // the account outlasts it
 	server = start()
-	page.Next("revoke")
+	renew := certbot + "renew -n --no-random-sleep-on-renew"
+	says(t, c.Run(t, renew), "No renewals were attempted")
+	c.Run(t, "conclave ca template set pki/hosts acme --allow 'dns:*.int.example.com' --allow dns:localhost --usage server")
+	server.Stop()
+	server = start()
+	says(t, server.Output(), "at every run")
+	c.Run(t, renew+" --force-renewal")
+	says(t, c.Run(t, renew), "all renewals succeeded")
+	c.Run(t, "sed -i '1i renew_before_expiry = 10 days' le/renewal/wiki.int.example.com.conf")
+	says(t, page.Next("update_account"), "No renewals were attempted")
+	account := certbot + "-n --server https://localhost:" + port + "/acme/acme/directory "
+	says(t, c.Run(t, account+"show_account"), "ops@example.com")
+	c.Run(t, account+"update_account --register-unsafely-without-email")
+	says(t, c.Run(t, account+"show_account"), "contact: none")
 	for page.Peek() != "" { // TestDehydratedLegoAndCaddy runs these
 		page.Take("")
 	}
@@ -89,6 +105,7 @@ func TestCertbot(t *testing.T) {
 	c.Run(t, "conclave ca template set pki/hosts acme --allow dns:localhost --usage server") // the server has not heard of it
 	c.Refuses(t, certbot+"renew -n --force-renewal --no-random-sleep-on-renew")
 	says(t, server.Output(), "does not allow you dns:wiki.int.example.com")
+	says(t, c.Run(t, account+"unregister"), "Account deactivated")
 
 	rig.Eventually(t, "a server to renew its own certificate and token", func() error {
 		if log := brief.Output(); strings.Count(log, "msg=issued") < 2 || !strings.Contains(log, "the token is renewed") {

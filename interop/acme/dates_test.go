@@ -60,7 +60,7 @@ func orderWithAnEnd(t *testing.T, c *rig.Cluster) {
 	leaf, err := x509.ParseCertificate(chain[0])
 	check(err)
 	t.Logf("the certificate ends %s after the requested time", leaf.NotAfter.Sub(end))
-	if leaf.NotAfter.Sub(end).Abs() > time.Minute { // signing takes time, and the template's own lifetime is 28 days longer
+	if leaf.NotAfter.Sub(end).Abs() > time.Minute { // signing takes time, and the template's own lifetime is much longer
 		t.Errorf("the order asks for %s, and the certificate ends at %s", end, leaf.NotAfter)
 	}
 }
