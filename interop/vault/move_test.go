@@ -30,6 +30,7 @@ func TestTheSealOfOpenBao(t *testing.T) {
 	says(t, page.Next("shop/encrypt"), "4111 1111")
 	page.Next("auth/approle/login")
 	page.Next("unseal/bao")
+	page.Next("class create manual")
 	settings := map[string]string{"token": c.Run(t, `printf %s "$(cat bao.token)"`)}
 	for _, m := range regexp.MustCompile(`(\w+) += "(.*)"`).FindAllStringSubmatch(page.Take("hcl"), -1) {
 		settings[m[1]] = m[2]

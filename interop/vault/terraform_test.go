@@ -3,10 +3,12 @@ package vault_test
 import (
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/vault/api"
 
+	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/interop/rig"
 )
 
@@ -15,7 +17,7 @@ import (
 func TestTerraformReadsBackWhatItWrote(t *testing.T) {
 	t.Parallel()
 	c := rig.Start(t)
-	c.Run(t, "conclave class create manual --from standard --rotate-every 0")
+	c.Run(t, "conclave "+strings.Join(manualtest.Says(t, "vault-api.md", "class create"), " "))
 	actions := "key.create,key.update,key.suspend,key.resume,key.destroy"
 	client := connect(t, c.Balancer(t), api.TLSConfig{CACert: c.CACert}, token(t, c, "terraform", actions))
 	list := []string{"a", "b"}
