@@ -16,7 +16,8 @@ func TestThePageOnPrograms(t *testing.T) {
 	}
 	c := rig.Start(t)
 	port := fmt.Sprintf("127.0.0.1:%d", rig.Port(t))
-	page := c.Page(t, "programs.md", "https://conclave.example.com:8200", c.Balancer(t), "127.0.0.1:8100", port)
+	page := c.Page(t, "programs.md", "https://conclave.example.com:8200", c.Balancer(t), "127.0.0.1:8100", port,
+		"python3 ", "/usr/bin/python3 ")
 	says := func(got, want string) {
 		t.Helper()
 		if !strings.Contains(got, want) {
@@ -32,6 +33,9 @@ func TestThePageOnPrograms(t *testing.T) {
 	save("python", "with_hvac.py")
 	save("python", "with_boto3.py")
 	save("python", "with_both.py")
+	save("python", "seal.py")
+	save("python", "verify.py")
+	save("bash", "with-conclave.sh")
 	save("java", "Encrypt.java")
 	page.Next("key create")
 	page.Next("VAULT_ADDR")
@@ -44,8 +48,17 @@ func TestThePageOnPrograms(t *testing.T) {
 	rig.Eventually(t, "the agent", func() error { _, err := c.Try(`grep -q "ready at" agent.log`); return err })
 	says(page.Next(":decrypt"), "hello")
 	says(page.Next(":rewrap"), `{"from_version":1,"version":2}`)
-	says(page.Next(":datakey"), "32")
+	sealAndCompare := page.Take("")
+	for _, size := range []int{0, 65535, 65536, 65537, 20 << 20} {
+		c.Run(t, fmt.Sprintf("head -c %d /dev/urandom >orders.csv\n%s", size, sealAndCompare))
+	}
+
+	// The first call after each replacement succeeds, in either protocol.
+	replaceToken := page.Take("")
+	c.Run(t, replaceToken)
+	says(c.Refuses(t, "/usr/bin/python3 with_hvac.py"), "Forbidden") // it has the old token
 	says(c.Run(t, "java Encrypt.java"), "hello")
+	c.Run(t, replaceToken)
 	says(c.Run(t, "VAULT_ADDR=http://"+port+" VAULT_TOKEN=$(cat agent.token) /usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Refuses(t, "VAULT_ADDR=http://"+port+" /usr/bin/python3 with_hvac.py"), "lacks the agent's token")
 	says(c.Run(t, "stat -c %a agent.token"), "600")
@@ -53,4 +66,13 @@ func TestThePageOnPrograms(t *testing.T) {
 	const second = "conclave agent --listen 127.0.0.1:0"
 	says(c.Refuses(t, second), "listen-token-file")
 	says(c.Refuses(t, "chmod 644 agent.token; "+second+" --listen-token-file agent.token"), "chmod")
+
+	page.Next("shop/sessions")
+	checkJWTs(t, c, page.Take(""))
+
+	// The script ignores this shell's cluster, which already has the key. It passes on the exit code, and leaves nothing behind.
+	const withConclave = "TMPDIR=$PWD/tmp CONCLAVE_TOKEN_FILE=shop.token bash with-conclave.sh "
+	says(c.Run(t, "mkdir tmp; "+withConclave+"/usr/bin/python3 with_hvac.py"), "hello")
+	says(c.Refuses(t, withConclave+`sh -c 'echo $VAULT_ADDR >address; conclave key rotate shop/orders || exit 42'`), "exit status 42")
+	says(c.Refuses(t, `rmdir tmp; curl -sS "$(cat address)"`), "Failed to connect")
 }

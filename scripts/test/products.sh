@@ -13,6 +13,7 @@ sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libns
 chromium='chromium libnss3-tools:certutil fonts-dejavu-core:/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf'
 hvac='python3-hvac:/usr/lib/python3/dist-packages/hvac'
 boto3='python3-boto3:/usr/lib/python3/dist-packages/boto3'
+pyjwt='python3-jwt:/usr/lib/python3/dist-packages/jwt python3-cryptography:/usr/lib/python3/dist-packages/cryptography'
 pykmip='python3-pykmip:/usr/lib/python3/dist-packages/kmip'
 haproxy_libraries='liblua5.3-0:/usr/lib/*/liblua5.3.so.0 libopentracing-c-wrapper0:/usr/lib/*/libopentracing-c-wrapper.so.0'
 ceph_libraries='python3-rados:/usr/lib/python3/dist-packages/rados.*.so librgw2:/usr/lib/*/librgw.so.2 libaio1:/usr/lib/*/libaio.so.1'
@@ -50,7 +51,7 @@ part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and
   install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
   covers="internal/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
 part certbot "certbot gets certificates from conclave-acme" \
-  package=interop/acme tests="TestCertbot" pages="ca" install="certbot" covers="cmd/conclave-acme/ $issuer"
+  package=interop/acme tests="TestCertbot" pages="ca" install="certbot iproute2:ip" covers="cmd/conclave-acme/ $issuer"
 part acme-clients "dehydrated, lego and Caddy renew by every challenge, although an ACME server restarts or is lost" \
   package=interop/acme tests="TestDehydratedLegoAndCaddy" pages="ca" covers="cmd/conclave-acme/ $issuer" \
   install="iproute2:ip bsdextrautils:hexdump $knot_libraries" unpack="dehydrated lego caddy knot:knotd"
@@ -106,9 +107,9 @@ part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's prot
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" \
   package=interop/balancer pages="datacenters" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
   covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/identity/members/hosts"
-part programs "hvac, boto3, curl and Java run the examples for applications, also through the agent's port" \
-  package=interop/programs pages="programs" install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3" \
-  covers="transport/agent/ cmd/internal/commands/integrations/agent"
+part programs "hvac, boto3, PyJWT, curl and Java run the examples for applications, also through the agent's port" \
+  package=interop/programs pages="programs" install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3 $pyjwt" \
+  covers="transport/agent/ transport/client/(jw|file|renewal) cmd/internal/commands/dev/ cmd/internal/commands/integrations/agent"
 part aws-sops "SOPS encrypts through the AWS KMS API" \
   package=interop/aws tests="TestSOPS" pages="aws" tools="sops" install="iproute2:ip" covers="$aws"
 part aws-cosign "cosign signs through the AWS KMS API" \

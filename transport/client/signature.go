@@ -193,7 +193,7 @@ func (c *Client) SignFile(ctx context.Context, src io.Reader, key SignatureKey) 
 	if key.Format.IsJWS() {
 		req.Version = cmp.Or(key.Version, s.primary) // the header names it, so a rotation must not come between
 		// A key's name has no character that JSON escapes.
-		header = base64url.EncodeToString(fmt.Appendf(nil, `{"alg":"%s","kid":"%s:%d"}`, s.suite.jose, key.Name, req.Version))
+		header = base64url.EncodeToString(fmt.Appendf(nil, `{"alg":"%s","kid":"%s"}`, s.suite.jose, keyID(key.Name, req.Version)))
 	}
 	if key.Format == JWS {
 		if len(s.head) > maxPayload {
@@ -218,6 +218,7 @@ func (c *Client) SignFile(ctx context.Context, src io.Reader, key SignatureKey) 
 }
 
 // VerifyFile checks that signature, in key.Format, is one of src. It answers as Verify does. A JWS may be detached, or must hold exactly src.
+// Set key.Strict, or the signature of a compromised version is valid too.
 func (c *Client) VerifyFile(ctx context.Context, src io.Reader, signature []byte, key SignatureKey) (*vaultpb.VerifyReply, error) {
 	s, err := c.beginSigning(ctx, src, key)
 	if err != nil {
@@ -251,7 +252,11 @@ func (c *Client) VerifyFile(ctx context.Context, src io.Reader, signature []byte
 	return c.Verify(ctx, req)
 }
 
-// VerifyJWS checks a compact JWS and returns the message inside, only if it is valid. It does not look at the claims of a JWT, such as its expiry.
+// VerifyJWS accepts the signature of a compromised, suspended or held key version unless key.Strict is set. Set it whenever you act on
+// the result: without it, the only sign of a stolen key is the reply's warning.
+//
+// It checks a compact JWS and returns the message inside, only if the signature is valid. It does not look at the claims of a JWT, such
+// as its expiry.
 func (c *Client) VerifyJWS(ctx context.Context, token []byte, key SignatureKey) ([]byte, *vaultpb.VerifyReply, error) {
 	parsed, _ := parseJWS(token) // VerifyFile reports the error
 	key.Format = JWS

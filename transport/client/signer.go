@@ -19,6 +19,7 @@ import (
 
 // Signer returns the private half of a key of the cluster, for whoever takes a crypto.Signer: x509.CreateCertificate, a tls.Certificate, ssh.NewSignerFromSigner,
 // cryptosigner.Opaque of go-jose. Each signature is made by a node, and needs ctx to last.
+// For golang-jwt, use [Client.JWTSigner].
 //
 // It stays with the version that is primary now, because its public half is in somebody's hands. After a rotation make another one.
 //

@@ -183,9 +183,13 @@ func keyHistory(e *cli.Env) *cobra.Command {
 
 func keyPublic(e *cli.Env) *cobra.Command {
 	req := &vaultpb.GetPublicKeyRequest{}
-	c := keyArg(e, "public", "Print the public key as SubjectPublicKeyInfo PEM", func(
+	var jwks bool
+	c := keyArg(e, "public", "Print the public key as SubjectPublicKeyInfo PEM, or as a JWKS", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) error {
+		if jwks {
+			return printJWKS(cmd.Context(), e, c, name)
+		}
 		req.Name = name
 		reply, err := c.GetPublicKey(cmd.Context(), req)
 		if err != nil {
@@ -197,7 +201,21 @@ func keyPublic(e *cli.Env) *cobra.Command {
 		return e.WriteText(reply.GetPem())
 	})
 	versionFlag(e, c, &req.Version, "key version; 0 means the primary version")
+	c.Flags().BoolVar(&jwks, "jwks", false,
+		"print a JSON Web Key Set for verifiers of JWTs, without the versions that are compromised, suspended or being destroyed")
+	c.MarkFlagsMutuallyExclusive("jwks", "version")
 	return c
+}
+
+func printJWKS(ctx context.Context, e *cli.Env, c *client.Client, name string) error {
+	set, err := c.Keys().JWKS(ctx, name)
+	if err != nil {
+		return err
+	}
+	if e.Structured() {
+		return e.Print(set)
+	}
+	return e.WriteText(string(set) + "\n")
 }
 
 // planFlags are the words, links and dates of a key that create and update have in common.
