@@ -21,9 +21,11 @@ var mayMatchProse = map[string][]string{
 	},
 	"a stored or signed text is the only record of the fact": {
 		"fsm/ending.go pastLosses", "fsm/transfer.go Owner", "cmd/internal/recovery/dropped.go HasReason",
+		"fsm/requestnotes.go ReadNotes",
 	},
 	"released nodes send the fact only as text": {
 		"cmd/internal/commands/report/access.go namesRule", "vault/identity/members/status.go hideDetails",
+		"transport/advice/approval/report.go report",
 	},
 	"a library or another product has no typed error": {
 		"cluster/store/store.go Absent", "cmd/conclave-acme/request.go explain", "cmd/internal/yamlfile/parse.go Parse",

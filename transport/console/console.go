@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -316,5 +315,9 @@ func (v *visit) explain(err error) {
 
 // message is an error as a sentence, without the words that only name its kind.
 func message(err error) string {
-	return sentence(plain.Text(kind.Received(err).Error()))
+	if peer := kind.Metadata(err)[kind.MetaPeer]; peer != "" {
+		return "Node " + peer + " does not answer"
+	}
+	name := strings.ToLower(strings.ReplaceAll(string(kind.Of(err)), "_", " "))
+	return sentence(strings.TrimPrefix(kind.Received(err).Error(), name+": "))
 }

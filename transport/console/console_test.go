@@ -504,7 +504,7 @@ func TestTheNetworkAndSealModesAreShown(t *testing.T) {
 		}
 		return reply, err
 	})
-	v.get("").says("Between dc1 and dc2: 80 milliseconds", "n1 to n2 (no relay)", "Serving lease10 seconds", "wait 12 seconds for a lost node")
+	v.get("").says("Between dc1 and dc2: 80ms", "n1 to n2 (no relay)", "Serving lease10s", "wait 12s for a lost node")
 }
 
 func TestAnOlderNodeIsShownWithItsReleaseNumber(t *testing.T) {

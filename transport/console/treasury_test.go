@@ -215,12 +215,13 @@ func TestAWalletsLimitsAreBars(t *testing.T) {
 
 var (
 	link = regexp.MustCompile(`href="(/console/[^"#]*)`)
-	// exact are records for auditors, which a click opens, and commands to copy.
-	exact   = regexp.MustCompile(`(?s)<details[^>]* data-exact>.*?</details>|<code>conclave [^<]*</code>`)
-	jargon  = regexp.MustCompile(`\b(\d+h)?(\d+m)?[\d.]+m?s\b|\b(cluster|lease|hsm|unavailable): [a-z]|context deadline|no connection`)
+	// exact are records for auditors, which a click opens, commands to copy, and the reasons in the usage log.
+	exact   = regexp.MustCompile(`(?s)<details[^>]* data-exact>.*?</details>|<code>conclave [^<]*</code>|<small class="why">.*?</small>`)
+	jargon  = regexp.MustCompile(`\b(\d+h)?\d+m[\d.]+s\b|\b(cluster|lease|hsm|unavailable): [a-z]|context deadline|no connection`)
 	encoded = regexp.MustCompile(`\S*[\w+/]{40,}\S*`) // keys and checkpoints in base64
 	dotted  = regexp.MustCompile(`\b[a-z]+\.[a-z-]+\b`)
-	chained = "cluster: node is unreachable: n2: no connection"
+	// typed looks like text for programs, but could be a user's. Pages must not alter it.
+	typed = "/lost in transport: key.sign for 24h0m0s, context deadline exceeded"
 )
 
 // crawl follows every link, and fails at text that is for programs. It returns the paths that it has seen.
@@ -236,7 +237,10 @@ func (v *visitor) crawl(seen map[string]bool) {
 			v.Errorf("%s: %d %s", queue[0], v.last.StatusCode, v.body)
 		}
 		text := html.UnescapeString(tags.ReplaceAllString(exact.ReplaceAllString(v.body, " "), " "))
-		text = encoded.ReplaceAllString(text, "")
+		text = strings.ReplaceAll(encoded.ReplaceAllString(text, ""), typed, "")
+		if strings.Contains(text, "/lost in") {
+			v.Errorf("%s alters a user's text:\n%s", queue[0], text)
+		}
 		found := slices.DeleteFunc(dotted.FindAllString(text, -1), func(word string) bool { return fsm.Action(word).Deed().Does == "" })
 		if found = append(found, jargon.FindAllString(text, -1)...); len(found) > 0 {
 			v.Errorf("%s shows %q", queue[0], found)
@@ -254,25 +258,25 @@ func TestNoPageShowsTextForPrograms(t *testing.T) {
 	seen := map[string]bool{}
 	loggedIn(t, w.Cluster, w.tara).crawl(seen)
 	v, node, _ := locally(t, w.Cluster, w.AdminCertificate)
-	silent := []*vaultpb.UnansweredNode{{Node: "n2", Error: chained}}
+	silent := []*vaultpb.UnansweredNode{{Node: "n2", Error: typed}}
 	node.lie = func(reply any) {
 		switch r := reply.(type) {
 		case *vaultpb.StatusReply:
 			r.LeaseLength, r.RevocationWait = durationpb.New(10*time.Second), durationpb.New(90*time.Second)
-			r.Nodes[0].Backup = &vaultpb.BackupStatus{At: timestamppb.New(time.Now().Add(-3 * time.Hour)), Error: "context deadline exceeded"}
-			r.Nodes = append(r.Nodes, &vaultpb.NodeStatus{Id: "n2", Role: "unreachable", Standing: "unreachable", Error: chained})
-			r.Alerts = append(r.Alerts, &vaultpb.Alert{Name: "new", Severity: "warning", What: "eve tried key.sign-transfer for 24h0m0s"})
+			r.Nodes[0].Backup = &vaultpb.BackupStatus{At: timestamppb.New(time.Now().Add(-3 * time.Hour)), Error: typed}
+			r.Nodes = append(r.Nodes, &vaultpb.NodeStatus{Id: "n2", Role: "unreachable", Standing: "unreachable", Error: typed})
+			r.Alerts = append(r.Alerts, &vaultpb.Alert{Name: "new", Severity: "warning", What: typed})
 		case *vaultpb.ListUsesReply:
 			r.Unanswered = silent
-			r.Items = append(r.Items, &vaultpb.Use{Time: timestamppb.Now(), Action: "key.sign-transfer", Outcome: "refused", Reason: "in 24h0m0s"})
+			r.Items = append(r.Items, &vaultpb.Use{Time: timestamppb.Now(), Action: "key.sign-transfer", Outcome: "refused", Reason: typed})
 		case *vaultpb.ReplayUsesReply:
 			r.Unanswered = silent
 		case *vaultpb.AnalyseIncidentReply:
-			r.UsesMissing, r.Unknown = silent, []string{"the grants: " + chained}
+			r.UsesMissing, r.Unknown = silent, []string{"the grants: " + typed}
 		}
 	}
 	v.crawl(seen)
-	v.get("/console/").says("n2 does not answer")
+	v.get("/console/").says(typed).get("usage").says(typed)
 	const pages = "keys key change incident wallets wallet people grants ceremonies requests request log proof usage you"
 	for page := range strings.FieldsSeq(pages) {
 		if !seen["/console/"+page] {
@@ -280,7 +284,7 @@ func TestNoPageShowsTextForPrograms(t *testing.T) {
 		}
 	}
 	w.Server("n1").Intercept(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
-		return nil, kind.New(kind.Conflict, chained, nil)
+		return nil, kind.New(kind.Conflict, "no connection", map[string]string{kind.MetaPeer: "n2"})
 	})
 	v.crawl(seen)
 	v.get("/console/keys").says("Node n2 does not answer")
@@ -312,6 +316,21 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 	v.get("/console/").says("critical Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
 		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that",
 		"A drill is due for alice", "Node n2 has not unsealed itself: no key The same holds for n3")
+}
+
+func TestAConditionOfOneNodeHidesNoAlertOfAnother(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	v, node, _ := locally(t, c, c.AdminCertificate)
+	node.lie = func(reply any) {
+		if s, is := reply.(*vaultpb.StatusReply); is {
+			s.Nodes[0].DiskTrouble = "its disk is full"
+			s.Alerts = []*vaultpb.Alert{
+				{Name: "disk-full", Severity: "critical", Node: "n1", What: "said twice"},
+				{Name: "disk-full", Severity: "critical", Node: "n2", What: "its disk was full"},
+			}
+		}
+	}
+	v.get("/console/").says("n1: its disk is full", "n2: its disk was full", "!said twice")
 }
 
 func TestKeysAreFilteredByOwner(t *testing.T) {

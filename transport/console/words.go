@@ -34,7 +34,7 @@ var words = template.FuncMap{
 	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
 	"place": advice.Place,
 
-	"plain": plain.Text, "action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
+	"action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
 	"approvedBy": approval.ApprovedBy, "grouped": approval.Grouped, "checksummed": approval.Checksummed,
 	"onChain": approval.OnChain, "heading": func(part string) string { return headings[part] },
 
@@ -130,7 +130,6 @@ func sentence(s string) string {
 type counsel struct{ Text, Command string }
 
 func advise(s string) counsel {
-	s = plain.Text(s)
 	if before, command, found := strings.Cut(s, ": conclave "); found && !strings.ContainsAny(command, ",;") {
 		return counsel{before + ":", "conclave " + command}
 	}

@@ -1,10 +1,8 @@
-// Package plain rewrites for people what the API says for programs and logs: durations, names of actions, amounts and chains of errors.
-// Its results are only for display. Never pass it a user's own text, such as a reason or a label, because it would alter that.
+// Package plain formats typed values for people: durations, times, amounts and the names of actions. It rewrites no text.
 package plain
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -104,54 +102,4 @@ func Actions(names []string) string {
 		all[i] = Action(name)
 	}
 	return strings.Join(all, "; ")
-}
-
-// chains are rewritten in this order. An error has crossed the API as text, so only its text is left to go by.
-var chains = []struct {
-	pattern *regexp.Regexp
-	says    string
-}{
-	{regexp.MustCompile(`rpc error: code = \w+ desc = `), ""},
-	{regexp.MustCompile(`unavailable: a node is unreachable or behind, or there is no leader: `), ""},
-	{regexp.MustCompile(`: cluster: outcome unknown`), ", and the outcome is unknown"},
-	{regexp.MustCompile(`(?:node [\w.-]+: )?cluster: node is unreachable: (?:node )?([\w.-]+): (?:[^;.]|\.\S)*`), "node $1 does not answer"},
-	{regexp.MustCompile(`cluster: node is unreachable(, and the outcome is unknown)?(?:[^;.]|\.\S)*`), "a node does not answer$1"},
-	{regexp.MustCompile(`(?:connection error: desc = "|transport: )(?:[^;.]|\.\S)*`), "the connection failed"},
-	{regexp.MustCompile(`(?:dial|read|write) tcp (\S+): (?:[^;.]|\.\S)*`), "the connection to $1 failed"},
-	{regexp.MustCompile(`context (?:deadline exceeded|canceled)`), "no answer came in time"},
-	{regexp.MustCompile(`(^|: |\()(?:(?:` + prefixes + `): )+`), "$1"},
-}
-
-// prefixes only name the package or the kind of an error.
-const prefixes = `cluster|lease|hsm|fsm|journal|replica|ceremony|pki|store|usage|client|keywrap|unavailable|invalid argument|not found`
-
-var (
-	// token matches a quotation or a command, which stay as they are, or else one word or name.
-	token      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|conclave [^;)]*|[\pL\d_/@-]+(?:\.[\pL\d_/@-]+)*`)
-	goDuration = regexp.MustCompile(`^(?:(?:\d+h)?(?:\d+m)?[\d.]+s|[\d.]+[mµn]s)$`)
-)
-
-// Text rewrites a sentence of a node.
-func Text(s string) string {
-	for _, c := range chains {
-		s = c.pattern.ReplaceAllString(s, c.says)
-	}
-	return token.ReplaceAllStringFunc(s, func(word string) string {
-		if d, is := ParseDuration(word); is {
-			return Duration(d)
-		}
-		if fsm.Action(word).Deed().Does != "" {
-			return "“" + Action(word) + "”"
-		}
-		return word
-	})
-}
-
-// ParseDuration accepts only what Go itself prints for a duration.
-func ParseDuration(word string) (time.Duration, bool) {
-	if !goDuration.MatchString(word) {
-		return 0, false
-	}
-	d, err := time.ParseDuration(word)
-	return d, err == nil
 }
