@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -15,11 +16,9 @@ import (
 // WarnBefore is how long before its end a certificate is warned of.
 const WarnBefore = 30 * 24 * time.Hour
 
-func date(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
 // MayDecrypt says until when a node decrypts without a quorum.
 func MayDecrypt(g *vaultpb.Grace) string {
-	return fmt.Sprintf("%s may decrypt until %s", g.GetNode(), g.GetUntil().AsTime().Format(time.RFC3339))
+	return fmt.Sprintf("%s may decrypt until %s", g.GetNode(), plain.Stamp(g.GetUntil().AsTime()))
 }
 
 // RotationStep says what a rotation of the master waits for, and who does it.
@@ -144,7 +143,7 @@ func BackupAge(nodes []*vaultpb.NodeStatus, now time.Time) string {
 	if b.GetAt() == nil {
 		return ""
 	}
-	text := fmt.Sprintf("the newest backup is %s old, by node %s", now.Sub(b.GetAt().AsTime()).Round(time.Minute), newest.GetId())
+	text := fmt.Sprintf("the newest backup is %s old, by node %s", plain.Roughly(now.Sub(b.GetAt().AsTime())), newest.GetId())
 	if !b.GetVerified() {
 		text += ", and was not read back: download and verify it periodically"
 	}

@@ -25,12 +25,15 @@ func TestBackupsInStatus(t *testing.T) {
 		nodes []*vaultpb.NodeStatus
 		want  string
 	}{
-		"none":   {[]*vaultpb.NodeStatus{{Id: "n1"}}, ""},
-		"fresh":  {[]*vaultpb.NodeStatus{node("n1", 72*time.Hour, ""), {Id: "n2"}, node("n3", 3*time.Hour, "")}, "the newest backup is 3h0m0s old, by node n3\n"},
-		"old":    {[]*vaultpb.NodeStatus{node("n1", 72*time.Hour, "")}, "warning: there should be a newer backup; the log of node n1 says why there is none\nthe newest backup is 72h0m0s old, by node n1\n"},
-		"failed": {[]*vaultpb.NodeStatus{node("n1", time.Hour, "full")}, "warning: the latest backup of node n1 failed: full\nthe newest backup is 1h0m0s old, by node n1\n"},
+		"none": {[]*vaultpb.NodeStatus{{Id: "n1"}}, ""},
+		"fresh": {[]*vaultpb.NodeStatus{node("n1", 72*time.Hour, ""), {Id: "n2"}, node("n3", 3*time.Hour, "")},
+			"the newest backup is 3 hours old, by node n3\n"},
+		"old": {[]*vaultpb.NodeStatus{node("n1", 72*time.Hour, "")},
+			"warning: there should be a newer backup; the log of node n1 says why there is none\nthe newest backup is 3 days old, by node n1\n"},
+		"failed": {[]*vaultpb.NodeStatus{node("n1", time.Hour, "full")},
+			"warning: the latest backup of node n1 failed: full\nthe newest backup is 60 minutes old, by node n1\n"},
 		"unread": {[]*vaultpb.NodeStatus{{Id: "n1", Backup: &vaultpb.BackupStatus{At: timestamppb.New(now), Every: durationpb.New(time.Hour)}}},
-			"the newest backup is 0s old, by node n1, and was not read back: download and verify it periodically\n"},
+			"the newest backup is 0 seconds old, by node n1, and was not read back: download and verify it periodically\n"},
 		"first": {[]*vaultpb.NodeStatus{node("n1", 0, "")}, "warning: there is no backup yet; node n1 makes one as soon as it can\n"},
 	} {
 		var said strings.Builder

@@ -1,9 +1,8 @@
 package advice
 
 import (
-	"time"
-
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -14,7 +13,7 @@ func MasterKey(s *vaultpb.StatusReply) string {
 	case s.GetMasterGeneration() == 0:
 		return ""
 	case s.GetMasterPostQuantum() && s.GetRotation().GetFirstPostQuantum():
-		return "post-quantum since " + s.GetMasterPostQuantumSince().AsTime().Format(time.DateOnly) +
+		return "post-quantum since " + plain.Day(s.GetMasterPostQuantumSince().AsTime()) +
 			"; for older keys, see: conclave help rotate-master"
 	case s.GetMasterPostQuantum():
 		return "post-quantum"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
@@ -84,7 +85,7 @@ func Routes(s *vaultpb.StatusReply) (all []Route) {
 		return nil
 	}
 	for _, pair := range slices.SortedFunc(maps.Keys(longest), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		all = append(all, Route{pair[0], pair[1], milliseconds(longest[pair])})
+		all = append(all, Route{pair[0], pair[1], plain.Latency(longest[pair])})
 	}
 	return all
 }
@@ -100,13 +101,9 @@ func LongestRoundTrip(s *vaultpb.StatusReply) (longest time.Duration) {
 // RoundTrips sums up the round trips between the nodes; "" if none is measured.
 func RoundTrips(s *vaultpb.StatusReply) string {
 	if longest := LongestRoundTrip(s); longest > 0 {
-		return "up to " + milliseconds(longest)
+		return "up to " + plain.Latency(longest)
 	}
 	return ""
-}
-
-func milliseconds(d time.Duration) string {
-	return fmt.Sprintf("%dms", max(1, d.Round(time.Millisecond).Milliseconds()))
 }
 
 // CutLinks lists the links that do not work although both nodes answer the status: "n1 to n3 (via n2)"; "" if there are none.
@@ -129,7 +126,7 @@ func LeaseLength(s *vaultpb.StatusReply) string {
 	if s.GetLeaseLength() == nil {
 		return ""
 	}
-	return seconds(s.GetLeaseLength().AsDuration())
+	return plain.Latency(s.GetLeaseLength().AsDuration())
 }
 
 // RevocationWait says how long a revocation would wait if a node or a site were lost; "" if no node reports it.
@@ -137,13 +134,9 @@ func RevocationWait(s *vaultpb.StatusReply) string {
 	if s.GetRevocationWait() == nil {
 		return ""
 	}
-	wait := seconds(s.GetRevocationWait().AsDuration())
+	wait := plain.Latency(s.GetRevocationWait().AsDuration())
 	if low := s.GetRevocationWaitLow(); low != nil {
-		wait += fmt.Sprintf(" (class low: %s)", seconds(low.AsDuration()))
+		wait += fmt.Sprintf(" (class low: %s)", plain.Latency(low.AsDuration()))
 	}
 	return wait + " for a lost node or site, after any election"
-}
-
-func seconds(d time.Duration) string {
-	return fmt.Sprintf("%gs", d.Round(100*time.Millisecond).Seconds())
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -48,7 +49,7 @@ var wordings = slices.Concat([]wording{
 	{condition: "keys-running-out", cluster: roomLeft},
 	{condition: "keys-held", cluster: func(s *vaultpb.StatusReply) []string {
 		return []string{fmt.Sprintf("keys from before %s are held, because the cluster began epoch %d without its latest entries; "+
-			"release those that were not revoked: conclave key release", date(s.GetHeldSince().AsTime()), s.GetEpoch())}
+			"release those that were not revoked: conclave key release", plain.Stamp(s.GetHeldSince().AsTime()), s.GetEpoch())}
 	}},
 	{condition: "restriction-unheard", cluster: func(s *vaultpb.StatusReply) (all []string) {
 		for _, g := range s.GetMayDecrypt() {
@@ -127,7 +128,7 @@ func lastAdministrator(s *vaultpb.StatusReply) []string {
 		return []string{"no administrator's certificate is valid; custodians appoint an administrator with: conclave ceremony appoint"}
 	}
 	return []string{fmt.Sprintf("the last administrator's certificate expires on %s; its holder can renew it with: conclave client-cert renew",
-		date(s.GetAdministratorsUntil().AsTime()))}
+		plain.Stamp(s.GetAdministratorsUntil().AsTime()))}
 }
 
 func roomLeft(s *vaultpb.StatusReply) (all []string) {
@@ -163,7 +164,7 @@ func drillsOverdue(s *vaultpb.StatusReply) (all []string) {
 	for _, d := range s.GetDrillsOverdue() {
 		all = append(all, fmt.Sprintf("custodian %s last proved possession of their share on %s; they should run: "+
 			"conclave ceremony drill --identity FILE",
-			d.GetCustodian(), date(d.GetAt().AsTime())))
+			d.GetCustodian(), plain.Stamp(d.GetAt().AsTime())))
 	}
 	return all
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -73,7 +74,7 @@ func (v *visit) lookAtKeys(view *clusterView) error {
 		if more := reply.GetNextPageToken() != ""; more && reply.Total == nil { // a node of an earlier release
 			group.More = "Search for further " + c.Words
 		} else if more {
-			group.More = fmt.Sprintf("Show all %s %s", number(reply.GetTotal()), c.Words)
+			group.More = fmt.Sprintf("Show all %s %s", plain.Number(reply.GetTotal()), c.Words)
 		}
 		if len(group.Keys) > 0 || group.More != "" {
 			view.Flagged = append(view.Flagged, group)

@@ -91,7 +91,7 @@ func (c *chart) series(counts []uint64, noun, tone string) series {
 		})
 	}
 	if s.Total = plain.Count(total, noun); peak > 0 {
-		s.Scale = fmt.Sprintf("at most %s in %s", number(peak), plain.Duration(c.step))
+		s.Scale = fmt.Sprintf("at most %s in %s", plain.Number(peak), plain.Duration(c.step))
 	}
 	if c.Unread {
 		s.Total, s.UnreadFrom = "At least "+s.Total, percent(width*float64(c.read.Sub(c.since))/float64(c.step))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"html/template"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -26,7 +25,9 @@ const day = 24 * time.Hour
 
 // words are what templates may call.
 var words = template.FuncMap{
-	"to": to, "due": due, "troubled": troubled, "date": date, "when": when, "span": span, "number": number, "size": size, "tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
+	"to": to, "due": due, "troubled": troubled, "date": date, "when": when,
+	"span": plain.Roughly, "number": plain.Number[uint64], "size": plain.Size,
+	"tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
 	"who":  func(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) },
 	"join": func(all []string) string { return strings.Join(all, ", ") },
 	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
@@ -52,39 +53,9 @@ func actionName(action any) string { return plain.Action(text(action)) }
 func text(value any) string { return fmt.Sprint(value) }
 
 // date is in UTC, like the logs and the command line.
-func date(t *timestamppb.Timestamp) string { return t.AsTime().Format("2006-01-02 15:04:05 UTC") }
+func date(t *timestamppb.Timestamp) string { return plain.Time(t.AsTime()) }
 
-// when says a time from now.
-func when(t *timestamppb.Timestamp) string {
-	switch left := time.Until(t.AsTime()); {
-	case left.Abs() < time.Minute && left < 0:
-		return "just now"
-	case left < 0:
-		return span(-left) + " ago"
-	default:
-		return "in " + span(left)
-	}
-}
-
-func span(d time.Duration) string {
-	for _, unit := range []struct {
-		name   string
-		length time.Duration
-	}{{"days", day}, {"hours", time.Hour}, {"minutes", time.Minute}} {
-		if d >= 2*unit.length {
-			return number(uint64(d.Round(unit.length)/unit.length)) + " " + unit.name
-		}
-	}
-	return fmt.Sprintf("%d seconds", d/time.Second)
-}
-
-func number(n uint64) string {
-	digits := strconv.FormatUint(n, 10)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
+func when(t *timestamppb.Timestamp) string { return plain.FromNow(time.Until(t.AsTime())) }
 
 // clip shortens a text for a table's cell.
 func clip(s string) string {
@@ -92,13 +63,6 @@ func clip(s string) string {
 		return short + "…"
 	}
 	return s
-}
-
-func size(bytes uint64) string {
-	if bytes < 1<<30 {
-		return number(bytes>>20) + " MiB"
-	}
-	return number(bytes>>30) + " GiB"
 }
 
 // tone is the colour of a state. The word always stands beside it.

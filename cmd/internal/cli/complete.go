@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -266,7 +267,7 @@ func CertificateSerials(ctx context.Context, c *client.Client, cmd *cobra.Comman
 	all, err := certificates(ctx, c, cmd, cmd.Flag("role").Value.String(), cmd.Flag("name").Value.String())
 	var serials []string
 	for _, k := range all {
-		serials = append(serials, Described(k.GetSerial(), k.GetRole()+" "+k.GetName()+" until "+k.GetNotAfter().AsTime().Format(time.DateOnly)))
+		serials = append(serials, Described(k.GetSerial(), k.GetRole()+" "+k.GetName()+" until "+plain.Day(k.GetNotAfter().AsTime())))
 	}
 	return serials, err
 }

@@ -29,8 +29,6 @@ type (
 	member = document.Member
 )
 
-func plain(v any) any { return document.Plain(v) }
-
 // Encode is JSON without the escapes meant for HTML.
 func Encode(v any) ([]byte, error) { return document.Encode(v) }
 
@@ -103,7 +101,7 @@ func ordered(dec *json.Decoder) (any, error) {
 		return list, err
 	}
 	if text, ok := token.(string); ok { // the views of other packages come as JSON, which has no times
-		if at, err := time.Parse(time.RFC3339Nano, text); err == nil && plain(at) == text {
+		if at, err := time.Parse(time.RFC3339Nano, text); err == nil && document.Plain(at) == text {
 			return at, nil
 		}
 	}
@@ -201,7 +199,7 @@ func EncodeYAML(v any) ([]byte, error) {
 }
 
 func yamlNode(v any) (*yaml.Node, error) {
-	switch v := plain(v).(type) {
+	switch v := document.Plain(v).(type) {
 	case nil:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"}, nil
 	case string:

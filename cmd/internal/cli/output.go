@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -134,7 +135,7 @@ func inForce(v any) any {
 		graces, _ := RowsOf(b.Get("may_decrypt"))
 		for _, g := range graces {
 			until, _ := g.Get("until").(time.Time) // "in 29h" would be too rough
-			says = append(says, "not yet:", g.Get("node"), "may decrypt until", until.UTC().Format(time.RFC3339))
+			says = append(says, "not yet:", g.Get("node"), "may decrypt until", plain.Stamp(until))
 		}
 		if says != nil {
 			return says
@@ -216,7 +217,7 @@ func (e *Env) PrintField(o Object) error {
 	if err != nil {
 		return err
 	}
-	switch value := plain(value).(type) {
+	switch value := document.Plain(value).(type) {
 	case nil:
 		return e.WriteText("\n")
 	case string:

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
@@ -69,10 +70,10 @@ func (e *Env) warnOfEnd(pair tls.Certificate, ca []byte) {
 	switch {
 	case left <= 0:
 		e.Say("warning: your certificate expired on %s; ask an administrator for a new one (conclave client-cert issue); if no administrator is "+
-			"left, the custodians can appoint one (conclave ceremony appoint)", FormatDate(leaf.NotAfter))
+			"left, the custodians can appoint one (conclave ceremony appoint)", plain.Stamp(leaf.NotAfter))
 	case left < min(warnBefore, leaf.NotAfter.Sub(leaf.NotBefore)/3):
-		e.Say("warning: your certificate expires on %s, in %s; renew it with: conclave client-cert renew", FormatDate(leaf.NotAfter),
-			roughly(left))
+		e.Say("warning: your certificate expires on %s, in %s; renew it with: conclave client-cert renew", plain.Stamp(leaf.NotAfter),
+			plain.Roughly(left))
 	}
 }
 
@@ -81,10 +82,10 @@ func AuthorityWarning(end, now time.Time) string {
 	switch left := end.Sub(now); {
 	case left <= 0:
 		return fmt.Sprintf("your copy of the cluster's CA certificate expired on %s; copy the current one from any node's machine: "+
-			"DATA_DIR/ca.crt", FormatDate(end))
+			"DATA_DIR/ca.crt", plain.Stamp(end))
 	case left < warnBefore:
 		return fmt.Sprintf("your copy of the cluster's CA certificate expires on %s; get the current one with: "+
-			"conclave client-cert authority --out FILE", FormatDate(end))
+			"conclave client-cert authority --out FILE", plain.Stamp(end))
 	}
 	return ""
 }

@@ -11,7 +11,9 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -62,14 +64,17 @@ func (l Look) Cell(v any) string {
 		return Empty
 	case time.Time:
 		if !l.Wide {
-			return relative(v.Sub(l.Now))
+			return plain.ShortFromNow(v.Sub(l.Now))
 		}
 	case Since:
-		return strings.TrimSuffix(relative(time.Time(v).Sub(l.Now)), " ago")
+		if age := l.Now.Sub(time.Time(v)); age >= time.Second {
+			return plain.ShortRoughly(age)
+		}
+		return plain.ShortFromNow(time.Time(v).Sub(l.Now))
 	case latestTold:
 		at := time.Time(v)
-		if text := relative(at.Sub(l.Now)); at.After(l.Now.Add(-fsm.LastUseWithin)) && strings.HasSuffix(text, " ago") {
-			return "in the last " + strings.TrimSuffix(text, " ago")
+		if age := l.Now.Sub(at); age >= time.Second && age < fsm.LastUseWithin {
+			return "in the last " + plain.ShortRoughly(age)
 		}
 		return l.Cell(at)
 	case string:
@@ -92,7 +97,7 @@ func (l Look) Cell(v any) string {
 	case []any:
 		return Joined(len(v), func(i int) string { return l.Cell(v[i]) })
 	}
-	return fmt.Sprint(plain(v))
+	return fmt.Sprint(document.Plain(v))
 }
 
 // Empty is how an absent value looks; a blank cell would make columns unreadable for eyes and awk.
@@ -107,30 +112,6 @@ func Joined(n int, part func(int) string) string {
 		parts[i] = part(i)
 	}
 	return strings.Join(parts, ",")
-}
-
-// relative is how far a time is from now, in the unit that says enough: 3h ago, in 29d.
-func relative(d time.Duration) string {
-	far, in := d.Abs(), func(unit time.Duration) time.Duration { return d.Abs().Round(unit) / unit }
-	text := ""
-	switch {
-	case far < time.Second:
-		return "now"
-	case far < 90*time.Second:
-		text = fmt.Sprintf("%ds", in(time.Second))
-	case far < 90*time.Minute:
-		text = fmt.Sprintf("%dm", in(time.Minute))
-	case far < 36*time.Hour:
-		text = fmt.Sprintf("%dh", in(time.Hour))
-	case far < 2*365*Day:
-		text = fmt.Sprintf("%dd", in(Day))
-	default:
-		text = fmt.Sprintf("%dy", in(365*Day))
-	}
-	if d > 0 {
-		return "in " + text
-	}
-	return text + " ago"
 }
 
 // Column of a table: its title, and what of a row stands in it.
@@ -340,14 +321,4 @@ func Who(name string) func(Object) any {
 func TextOf(v any) string {
 	s, _ := v.(string)
 	return s
-}
-
-func FormatDate(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
-// roughly is a duration for people: days, or less than two of them exactly.
-func roughly(d time.Duration) string {
-	if d >= 2*Day {
-		return fmt.Sprintf("%d days", d/Day)
-	}
-	return d.Round(time.Second).String()
 }

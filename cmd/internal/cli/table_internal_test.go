@@ -9,17 +9,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-func TestRelative(t *testing.T) {
-	for d, want := range map[time.Duration]string{
-		0: "now", 999 * time.Millisecond: "now", -2 * time.Second: "2s ago", 89 * time.Second: "in 89s", -90 * time.Second: "2m ago", 89 * time.Minute: "in 89m", -2 * time.Hour: "2h ago",
-		35 * time.Hour: "in 35h", -36 * time.Hour: "2d ago", 30*Day - time.Minute: "in 30d", -3 * 365 * Day: "3y ago", -1 << 63: "292y ago",
-	} {
-		if got := relative(d); got != want {
-			t.Errorf("%v: %q, want %q", d, got, want)
-		}
-	}
-}
-
 func TestHanging(t *testing.T) {
 	for line, want := range map[string]string{
 		"ok  PIN  others cannot read it": "ok  PIN  others cannot\n         read it\n",

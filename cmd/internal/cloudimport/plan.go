@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 // Request is an export that a user asks for.
@@ -95,7 +96,7 @@ func usableDownload(r Request) (d download, bits int, err error) {
 	case d.cloud != "" && d.cloud != r.Cloud:
 		return d, 0, fmt.Errorf("the file is from %s, not from %s", d.cloud.Title(), r.Cloud.Title())
 	case !d.expires.IsZero() && !r.Now.Before(d.expires):
-		return d, 0, fmt.Errorf("it expired on %s; get a new one", d.expires.UTC().Format(time.RFC3339))
+		return d, 0, fmt.Errorf("it expired on %s; get a new one", plain.Stamp(d.expires))
 	case !isRSA:
 		return d, 0, fmt.Errorf("it is not an RSA key of %s", r.Cloud.Title())
 	}

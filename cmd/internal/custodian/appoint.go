@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -160,7 +161,7 @@ func (f appointment) question(open *vaultpb.Ceremony) string {
 		signed = cmp.Or(quote.Line(strings.Join(each(open.GetAppointment().GetSignatures(), (*vaultpb.RosterSignature).GetCustodian), ", ")), signed)
 	}
 	days := int(life.Round(day) / day)
-	lasts := fmt.Sprintf("%s (%d days)", until.UTC().Format(time.DateOnly), days)
+	lasts := fmt.Sprintf("%s (%d days)", plain.Day(until), days)
 	if open != nil && days > usualDays {
 		lasts += fmt.Sprintf(". The default is %d days: ask the custodian who started this why it is longer", usualDays)
 	}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
@@ -71,7 +71,7 @@ func Forget(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 		question := fmt.Sprintf("Without the old shares, backups from before %s never open again. "+
 			"Nor do archived logs of nodes that had left by then, unless their log keys were saved.\n"+
 			"Has a restore of a later backup been rehearsed, and does nobody need an earlier one?",
-			s.master.GetDealtAt().AsTime().Format(time.RFC3339))
+			plain.Stamp(s.master.GetDealtAt().AsTime()))
 		if err := o.ask(ctx, question); err != nil {
 			return 0, fmt.Errorf("%w; in scripts: --backups-replaced", err)
 		}

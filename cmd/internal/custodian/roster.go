@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -167,7 +168,7 @@ func RestartLimit(within time.Duration) string {
 	if within == 0 {
 		return "never"
 	}
-	return within.String()
+	return plain.Duration(within)
 }
 
 // leaving says which nodes get no share any more, and what few are good for.

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -52,11 +52,7 @@ func excuse(r fsm.Roster) string {
 // TimeLeft says how long a ceremony stays open.
 func TimeLeft(c fsm.Ceremony, now time.Time) string {
 	end := c.ExpiresAt.Time()
-	left := fmt.Sprintf("%.0f min", max(0, math.Ceil(end.Sub(now).Minutes())))
-	if end.Sub(now) > 2*time.Hour {
-		left = fmt.Sprintf("%.0f hours", end.Sub(now).Hours())
-	}
-	return fmt.Sprintf("until %s (%s from now)", end.Local().Format("15:04 MST"), left)
+	return fmt.Sprintf("until %s (%s from now)", end.Local().Format("15:04 MST"), plain.Roughly(end.Sub(now)))
 }
 
 // InScripts names the flag that answers a question, unless a person has answered it.

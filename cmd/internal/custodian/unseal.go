@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -189,7 +190,7 @@ func (s standing) share(h *Holder) (ceremony.Share, error) {
 	if errors.Is(err, ceremony.ErrNoShare) && s.current().Dealing != "" {
 		return ceremony.Share{}, fmt.Errorf("%w: %s is a copy from before new shares were dealt on %s: use a later one. If there is none, "+
 			"the others can replace the share: conclave help custodians",
-			ceremony.ErrNoShare, h.path, s.master.GetDealtAt().AsTime().Format(time.DateOnly))
+			ceremony.ErrNoShare, h.path, plain.Day(s.master.GetDealtAt().AsTime()))
 	}
 	if err != nil {
 		return ceremony.Share{}, err

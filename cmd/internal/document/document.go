@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -28,22 +29,8 @@ type Span time.Duration
 // MarshalText implements encoding.TextMarshaler.
 func (s Span) MarshalText() ([]byte, error) { return []byte(time.Duration(s).String()), nil }
 
-// Short is the duration as people write it.
-func (s Span) Short() string {
-	const day = 24 * time.Hour
-	d := time.Duration(s)
-	if d != 0 && d%day == 0 {
-		return fmt.Sprintf("%dd", d/day)
-	}
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
-}
+// Short is the form for people.
+func (s Span) Short() string { return plain.ShortDuration(time.Duration(s)) }
 
 // Plain is a value as programs read it.
 func Plain(v any) any {

@@ -3,48 +3,17 @@ package plain
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
-
-const day = 24 * time.Hour
-
-// Duration writes a duration exactly: "24 hours", "7 days", "1 hour 50 minutes".
-func Duration(d time.Duration) string {
-	if d > 0 && d < time.Second {
-		return measure(float64(d)/float64(time.Millisecond), "millisecond")
-	}
-	var parts []string
-	for _, unit := range []struct {
-		name          string
-		length, least time.Duration
-	}{{"day", day, 2 * day}, {"hour", time.Hour, time.Hour}, {"minute", time.Minute, time.Minute}} {
-		if d >= unit.least {
-			parts, d = append(parts, Count(int(d/unit.length), unit.name)), d%unit.length
-		}
-	}
-	if d != 0 || len(parts) == 0 {
-		parts = append(parts, measure(d.Seconds(), "second"))
-	}
-	return strings.Join(parts, " ")
-}
-
-func measure(n float64, unit string) string {
-	if n != 1 {
-		unit += "s"
-	}
-	return strconv.FormatFloat(n, 'f', -1, 64) + " " + unit
-}
 
 // Count puts a number before a noun with a regular plural.
 func Count(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}
-	return Amount(strconv.Itoa(n)) + " " + noun
+	return Number(n) + " " + noun
 }
 
 // Amount separates the thousands of the decimal number with which a text begins. It never rounds.
@@ -55,14 +24,16 @@ func Amount(text string) string {
 	return text
 }
 
-// Date writes a time to the minute, in UTC like the logs.
-func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
-
-// Time is Date to the second.
-func Time(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
-
 // Number separates the thousands of a count.
 func Number[N int | uint64](n N) string { return Amount(fmt.Sprint(n)) }
+
+// Size writes the size of a disk or a log, rounded down.
+func Size(bytes uint64) string {
+	if bytes < 1<<30 {
+		return Number(bytes>>20) + " MiB"
+	}
+	return Number(bytes>>30) + " GiB"
+}
 
 // actionNames are for actions whose description in the table of actions is too long, or fits only the command and not all of its events.
 var actionNames = map[fsm.Action]string{

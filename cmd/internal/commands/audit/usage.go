@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -220,7 +221,7 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 	if errors.Is(err, datakey.ErrIncomplete) && last != nil { // the key opens the records up to this one, and no later ones
 		summary.Next = last.Sequence + 1
 		unread = append(unread, &vaultpb.UnansweredNode{
-			Node: node, Error: fmt.Sprintf("those after %s cannot be read: %v", last.Time.UTC().Format(time.RFC3339), datakey.ErrIncomplete),
+			Node: node, Error: fmt.Sprintf("those after %s cannot be read: %v", plain.Stamp(last.Time), datakey.ErrIncomplete),
 		})
 	} else if err != nil {
 		return nil, err
@@ -258,10 +259,14 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 			reply.NextPageToken = strconv.FormatUint(page.Next, 10)
 		}
 		if page.Begins.After(q.GetSince().AsTime()) {
-			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{Node: node, Error: "these files begin on " + cli.FormatDate(page.Begins) + "; earlier ones are elsewhere"})
+			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{
+				Node: node, Error: "these files begin on " + plain.Stamp(page.Begins) + "; earlier ones are elsewhere",
+			})
 		}
 		if !summary.Stopped.IsZero() {
-			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{Node: node, Error: "its log was full since " + cli.FormatDate(summary.Stopped)})
+			reply.Unanswered = append(reply.Unanswered, &vaultpb.UnansweredNode{
+				Node: node, Error: "its log was full since " + plain.Stamp(summary.Stopped),
+			})
 		}
 		return reply, err
 	}, nil
@@ -351,11 +356,13 @@ func verifyUsage(ctx context.Context, e *cli.Env, dir, keyFile string, anchors *
 		notes = append(notes, fmt.Sprintf("%d uses were not recorded because the log or its disk was full", s.Missing))
 	}
 	for _, since := range s.Lost {
-		notes = append(notes, fmt.Sprintf("all uses from %s until the node was killed were not recorded because the log or its disk was full, and how many is not known", since.Format(time.RFC3339)))
+		notes = append(notes, fmt.Sprintf("all uses from %s until the node was killed were not recorded "+
+			"because the log or its disk was full, and how many is not known", plain.Stamp(since)))
 	}
 	uncounted := len(s.Lost) > 0 || !s.Stopped.IsZero()
 	if !s.Stopped.IsZero() {
-		notes = append(notes, fmt.Sprintf("the log has stopped, because it or its disk is full: uses since %s are not recorded", s.Stopped.Format(time.RFC3339)))
+		notes = append(notes, fmt.Sprintf("the log has stopped, because it or its disk is full: uses since %s are not recorded",
+			plain.Stamp(s.Stopped)))
 	}
 	if s.Crashes > 0 {
 		notes = append(notes, fmt.Sprintf("crashes, kills and power cuts: %d; uses of the last half second before each may be missing", s.Crashes))

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -173,7 +174,7 @@ func (a *anchorCheck) judge(first usage.Part, key *datakey.Key) (cli.Object, err
 
 func (a *anchorCheck) verdict(c usage.Comparison, end uint64) (string, error) {
 	when := func(i int) string {
-		return fmt.Sprintf("on %s (leaf %d)", a.events[i].at.UTC().Format(time.RFC3339), a.events[i].leaf)
+		return fmt.Sprintf("on %s (leaf %d)", plain.Stamp(a.events[i].at), a.events[i].leaf)
 	}
 	var verdict, found string
 	switch {

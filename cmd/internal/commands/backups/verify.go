@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
@@ -193,15 +194,15 @@ func (v *view) checkCompanions(env *cli.Env, base string) error {
 	}
 	v.Files = []string{base}
 	if c.Increment == "" {
-		env.Say("there is no increment next to it, so it has the keys up to %s", cli.FormatDate(c.Keys))
+		env.Say("there is no increment next to it, so it has the keys up to %s", plain.Stamp(c.Keys))
 	} else {
 		v.Files = append(v.Files, c.Increment)
 	}
 	if c.Restrictions == "" {
-		env.Say("there is no restrictions file next to it, so it has the revocations up to %s", cli.FormatDate(c.Revocations))
+		env.Say("there is no restrictions file next to it, so it has the revocations up to %s", plain.Stamp(c.Revocations))
 	} else {
 		v.Files = append(v.Files, c.Restrictions)
-		env.Say("with %s it has the revocations up to %s", c.Restrictions, cli.FormatDate(c.Revocations))
+		env.Say("with %s it has the revocations up to %s", c.Restrictions, plain.Stamp(c.Revocations))
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -289,7 +290,7 @@ func (ca *existingCA) revokeAgain(ctx context.Context, e *cli.Env, c *client.Cli
 		}
 		_, err := c.RevokeIssued(ctx, &vaultpb.RevokeIssuedRequest{
 			Name: ca.key.GetName(), Serial: serial, ImportedVersion: 1, Cause: causes[entry.ReasonCode],
-			Reason: "on the CA's CRL before its import, since " + cli.FormatDate(entry.RevocationTime),
+			Reason: "on the CA's CRL before its import, since " + plain.Stamp(entry.RevocationTime),
 		})
 		if err != nil {
 			return err

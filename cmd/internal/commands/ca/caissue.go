@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/internal/system"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -287,7 +288,7 @@ func (h *holding) keep(ctx context.Context, e *cli.Env, c *client.Client) error 
 			pause, retry = retry, min(2*retry, maxRetry)
 			e.Say("warning: %v; trying again in %s", err, pause)
 		} else if retry = firstRetry; o.Get("renewed") == true {
-			e.Say("%s.crt has serial %v; it will be renewed at %s", h.prefix, o.Get("serial"), cli.FormatDate(due))
+			e.Say("%s.crt has serial %v; it will be renewed at %s", h.prefix, o.Get("serial"), plain.Stamp(due))
 		}
 		if !pauseUnless(ctx, pause, func() bool { return err == nil && time.Now().After(due) }) {
 			return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -54,7 +55,7 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 					head += ", node " + a.GetNode()
 				}
 				if a.GetSince() != nil {
-					head += ", since " + a.GetSince().AsTime().Format("2006-01-02 15:04 MST")
+					head += ", since " + plain.Date(a.GetSince().AsTime())
 				}
 				texts = append(texts, fmt.Sprintf("%s\n  what: %s\n  why:  %s\n  next: %s\n", quote.Line(head), quote.Line(a.GetWhat()), quote.Line(a.GetWhy()), quote.Line(a.GetNext())))
 				texts[len(texts)-1] += acknowledgeLine(a)

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -210,7 +211,7 @@ func handOver(e *cli.Env, cmd *cobra.Command, reply *vaultpb.CreateJoinTokenRepl
 		o = o.Without("token").With("out", out)
 		e.Say("token written to %s", out)
 	}
-	e.Say("node %s can join with it once, until %s", reply.GetNode(), cli.FormatDate(reply.GetExpiresAt().AsTime()))
+	e.Say("node %s can join with it once, until %s", reply.GetNode(), plain.Stamp(reply.GetExpiresAt().AsTime()))
 	switch {
 	case e.Structured():
 		return e.Print(o)

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -62,7 +63,7 @@ func custodiansIndependent(f *facts, _ arguments, t *tally) {
 func custodiansDrilled(f *facts, _ arguments, t *tally) {
 	f.custodians(t)
 	for _, d := range f.status.GetDrillsOverdue() {
-		t.problem("%s last showed the share on %s", d.GetCustodian(), day(d.GetAt().AsTime()))
+		t.problem("%s last showed the share on %s", d.GetCustodian(), plain.Day(d.GetAt().AsTime()))
 	}
 }
 
@@ -103,7 +104,7 @@ func administrators(f *facts, a arguments, t *tally) {
 func credentialLife(f *facts, a arguments, t *tally) {
 	for _, c := range f.credentials(t) {
 		if c.until.Sub(c.from) > a.period("max")+warrant.Backdate { // a certificate begins before it was made
-			t.problem("%s %s of %s/%s: from %s to %s", c.kind, c.id, c.role, c.name, day(c.from), day(c.until))
+			t.problem("%s %s of %s/%s: from %s to %s", c.kind, c.id, c.role, c.name, plain.Day(c.from), plain.Day(c.until))
 		}
 	}
 }
@@ -127,9 +128,9 @@ func grantsReviewed(f *facts, a arguments, t *tally) {
 		}
 		switch {
 		case f.now.Sub(last) > a.period("max"):
-			return "made or last confirmed on " + day(last)
+			return "made or last confirmed on " + plain.Day(last)
 		case g.GetReviewBy().AsTime().Before(f.now):
-			return "its review was due on " + day(g.GetReviewBy().AsTime())
+			return "its review was due on " + plain.Day(g.GetReviewBy().AsTime())
 		}
 		return ""
 	})
@@ -249,7 +250,7 @@ func backup(f *facts, a arguments, t *tally) {
 	var last time.Time
 	for _, n := range f.answering(t) {
 		if at := n.GetBackup().GetAt(); at != nil && at.AsTime().After(last) {
-			last, t.seen = at.AsTime(), fmt.Sprintf("the latest is of node %s, at %s", n.GetId(), at.AsTime().Format(time.RFC3339))
+			last, t.seen = at.AsTime(), fmt.Sprintf("the latest is of node %s, at %s", n.GetId(), plain.Stamp(at.AsTime()))
 		}
 	}
 	switch {

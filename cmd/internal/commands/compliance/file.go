@@ -17,9 +17,9 @@ import (
 	"math/big"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 // maxFileBytes bounds a report. Those of the built-in profiles have some 100 KiB.
@@ -102,7 +102,7 @@ var pageText string
 
 var pageTemplate = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"time": func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") },
+		"time": plain.Time,
 	}).Parse(pageText))
 })
 

@@ -3,11 +3,11 @@ package compliance
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -16,8 +16,6 @@ import (
 func inState(v *vaultpb.KeyVersion, states ...fsm.KeyState) bool {
 	return slices.ContainsFunc(states, func(s fsm.KeyState) bool { return s.String() == v.GetState() })
 }
-
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
 // eachStrength visits the keys that can make new protection, now or later.
 func (f *facts) eachStrength(t *tally, visit func(*vaultpb.Key, report.Strength)) {
@@ -82,11 +80,12 @@ func keyPeriod(f *facts, a arguments, t *tally) {
 		n++
 		switch began, ends := v.GetActivatedAt().AsTime(), v.GetOriginatorPeriodEndsAt().AsTime(); {
 		case v.GetOriginatorPeriodEndsAt() == nil:
-			t.problem("%s version %d: active since %s, with no end", k.GetName(), v.GetVersion(), day(began))
+			t.problem("%s version %d: active since %s, with no end", k.GetName(), v.GetVersion(), plain.Day(began))
 		case ends.Sub(began) > a.period("max"):
-			t.problem("%s version %d: active from %s to %s", k.GetName(), v.GetVersion(), day(began), day(ends))
+			t.problem("%s version %d: active from %s to %s", k.GetName(), v.GetVersion(), plain.Day(began), plain.Day(ends))
 		case ends.Before(f.now):
-			t.problem("%s version %d: its period ended on %s, and it is still %s", k.GetName(), v.GetVersion(), day(ends), v.GetState())
+			t.problem("%s version %d: its period ended on %s, and it is still %s",
+				k.GetName(), v.GetVersion(), plain.Day(ends), v.GetState())
 		}
 	})
 	t.looked(n, "active or suspended versions")
@@ -132,7 +131,7 @@ func keyConfined(f *facts, _ arguments, t *tally) {
 		if advice.KindOf(k).HandedOut() {
 			t.problem("%s is handed out to KMIP clients", k.GetName())
 		} else if v.GetExportedAt() != nil {
-			t.problem("%s version %d was exported on %s", k.GetName(), v.GetVersion(), day(v.GetExportedAt().AsTime()))
+			t.problem("%s version %d was exported on %s", k.GetName(), v.GetVersion(), plain.Day(v.GetExportedAt().AsTime()))
 		} else if v.GetExportable() && k.GetExportable() != "never" {
 			t.problem("%s version %d was made exportable", k.GetName(), v.GetVersion())
 		}
@@ -149,7 +148,7 @@ func keyErased(f *facts, a arguments, t *tally) {
 			case d.GetDoneAt() != nil:
 				n++
 			case d != nil && f.now.Sub(d.GetBegunAt().AsTime()) > a.period("within"):
-				t.problem("%s version %d: receipts are missing since %s", k.GetName(), v.GetVersion(), day(d.GetBegunAt().AsTime()))
+				t.problem("%s version %d: receipts are missing since %s", k.GetName(), v.GetVersion(), plain.Day(d.GetBegunAt().AsTime()))
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -66,7 +67,8 @@ func verify(text []byte, roots pki.Trusted, export io.Reader) (verified, error) 
 		OK: true, Cluster: r.Cluster, Maker: event.who, Profile: r.Profile.Name, Summary: r.summary(), Warnings: r.warnings(event),
 		Proven: []string{
 			fmt.Sprintf("The checkpoint of %d events was signed by %s, for which the CA vouches.", head.Size, signers[0]),
-			fmt.Sprintf("That log records certificate %s for %s at leaf %d, issued by %s and valid until %s.", event.SubjectID, event.who, event.Leaf, line(event.Actor.Name()), day(event.ends)),
+			fmt.Sprintf("That log records certificate %s for %s at leaf %d, issued by %s and valid until %s.",
+				event.SubjectID, event.who, event.Leaf, line(event.Actor.Name()), plain.Day(event.ends)),
 			"The key of that certificate signed the report, and the text of the file was not changed since.",
 		},
 		NotProven: []string{
@@ -161,16 +163,18 @@ func (v *verified) follow(export io.Reader, r Report, head proof.Checkpoint, end
 	if log.First > 0 {
 		v.Warnings = append(v.Warnings, fmt.Sprintf("The export begins at leaf %d. Earlier events are in the archives, and were not read.", log.First))
 	}
-	v.Proven = append(v.Proven, fmt.Sprintf("The export of %d events is whole, and its first %d lead to the checkpoint. The last of those is of %s.", log.Events, head.Size-log.First, last.UTC().Format(time.RFC3339)))
+	v.Proven = append(v.Proven, fmt.Sprintf("The export of %d events is whole, and its first %d lead to the checkpoint. "+
+		"The last of those is of %s.", log.Events, head.Size-log.First, plain.Stamp(last)))
 	switch {
 	case last.After(ends):
-		return fmt.Errorf("the signer's certificate expired on %s, before the report's checkpoint", day(ends))
+		return fmt.Errorf("the signer's certificate expired on %s, before the report's checkpoint", plain.Day(ends))
 	case revoked == nil:
 		v.Proven = append(v.Proven, "The maker's certificate was not revoked up to the end of the export.")
 	case revoked.Leaf < head.Size:
 		return fmt.Errorf("the signer's certificate was revoked at leaf %d, before the report's checkpoint", revoked.Leaf)
 	default:
-		v.Warnings = append(v.Warnings, fmt.Sprintf("The maker's certificate was revoked on %s (%s). Whoever has its key could have signed this report after that.", day(revoked.Time.Time()), line(revoked.Reason)))
+		v.Warnings = append(v.Warnings, fmt.Sprintf("The maker's certificate was revoked on %s (%s). "+
+			"Whoever has its key could have signed this report after that.", plain.Day(revoked.Time.Time()), line(revoked.Reason)))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -99,7 +100,7 @@ rotate one, create the next, put it into use, and revoke the first.`,
 			}
 			id := reply.GetToken().GetAccessKeyId()
 			if file.path == cli.StandardStream {
-				e.Say("credential %s expires on %s", id, cli.FormatDate(reply.GetToken().GetExpiresAt().AsTime()))
+				e.Say("credential %s expires on %s", id, plain.Stamp(reply.GetToken().GetExpiresAt().AsTime()))
 				return e.WriteOutput(file.path, file.content(id, secret))
 			}
 			if err := cli.CreateFile(cmd.Context(), file.path, file.content(id, secret), 0o600); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -57,7 +58,7 @@ func tokenCreate(e *cli.Env) *cobra.Command {
 				return notRepeatable(err, "token")
 			}
 			if out == cli.StandardStream {
-				e.Say("token %s expires on %s", reply.GetToken().GetId(), cli.FormatDate(reply.GetToken().GetExpiresAt().AsTime()))
+				e.Say("token %s expires on %s", reply.GetToken().GetId(), plain.Stamp(reply.GetToken().GetExpiresAt().AsTime()))
 				return e.WriteOutput(out, []byte(token+"\n"))
 			}
 			if err := cli.CreateFile(cmd.Context(), out, []byte(token+"\n"), 0o600); err != nil {
@@ -172,7 +173,7 @@ has no effect. An administrator can also renew a token that has expired, for exa
 func warnOfLastTerm(e *cli.Env, t *vaultpb.Token) {
 	if end := t.GetExpiresAt().AsTime(); end.Equal(t.GetRenewableUntil().AsTime()) {
 		e.Say("warning: the token cannot be renewed beyond %s; an administrator must create a new one: conclave token create",
-			cli.FormatDate(end))
+			plain.Stamp(end))
 	}
 }
 
@@ -204,7 +205,7 @@ func tokenRevoke(e *cli.Env) *cobra.Command {
 			}
 			if t := reply.GetToken(); t.GetRole() == string(fsm.RoleAdministrator) {
 				e.Say("warning: changes made with the token stay in force, such as new users of keys: "+
-					"conclave log list --actor administrator/%s --since %s", t.GetName(), cli.FormatDate(t.GetCreatedAt().AsTime()))
+					"conclave log list --actor administrator/%s --since %s", t.GetName(), plain.Stamp(t.GetCreatedAt().AsTime()))
 			}
 			return e.Print(tokenObject(reply))
 		}),

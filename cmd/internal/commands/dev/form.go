@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -108,7 +109,7 @@ func (f *forming) found(context.Context) error {
 		if err != nil {
 			return err
 		}
-		f.say("the administrator's certificate expires on %s", files.Until.Format(time.DateOnly))
+		f.say("the administrator's certificate expires on %s", plain.Day(files.Until))
 	}
 	for _, p := range f.places {
 		if exists(f.membership(p.ID)) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -31,20 +32,13 @@ func validity(cert *x509.Certificate, now time.Time) (Status, string) {
 	left, life := cert.NotAfter.Sub(now), cert.NotAfter.Sub(cert.NotBefore)
 	switch {
 	case now.Before(cert.NotBefore):
-		return Fail, fmt.Sprintf("not valid before %s", stamp(cert.NotBefore))
+		return Fail, fmt.Sprintf("not valid before %s", plain.Stamp(cert.NotBefore))
 	case left <= 0:
-		return Fail, fmt.Sprintf("expired at %s", stamp(cert.NotAfter))
+		return Fail, fmt.Sprintf("expired at %s", plain.Stamp(cert.NotAfter))
 	case left < min(warnLife, life/warnPart):
-		return Warn, fmt.Sprintf("valid until %s, %s more", stamp(cert.NotAfter), days(left))
+		return Warn, fmt.Sprintf("valid until %s, %s more", plain.Stamp(cert.NotAfter), plain.Roughly(left))
 	}
-	return OK, fmt.Sprintf("valid until %s", stamp(cert.NotAfter))
-}
-
-func days(d time.Duration) string {
-	if d < 48*time.Hour {
-		return d.Round(time.Minute).String()
-	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
+	return OK, fmt.Sprintf("valid until %s", plain.Stamp(cert.NotAfter))
 }
 
 // nodeCertificate checks what this node shows to clients.
@@ -216,5 +210,3 @@ func (c *checkup) clientKey() Result {
 	}
 	return good(name, "%s, the certificate's", path)
 }
-
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 // Limits of clocks. A serving lease allows for clocks that differ in rate by 10 % and never for one that stands still.
@@ -130,10 +131,11 @@ func (c *checkup) wallClock() Result {
 	const name = "wall clock"
 	now := c.now()
 	if now.Before(c.built) {
-		return fail(name, fmt.Sprintf("the clock shows %s, which is before this program was built (%s)", stamp(now), stamp(c.built)),
+		return fail(name,
+			fmt.Sprintf("the clock shows %s, which is before this program was built (%s)", plain.Stamp(now), plain.Stamp(c.built)),
 			"set the clock, and run an NTP client: apt install chrony")
 	}
-	return good(name, "%s", stamp(now))
+	return good(name, "%s", plain.Stamp(now))
 }
 
 // buildTime is when the source of this program was committed, as the Go tool stamped it into the program.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -57,7 +58,7 @@ func (t Trial) Show(ctx context.Context, e *cli.Env, c *client.Client, req *vaul
 		return err
 	}
 	reply.UsedGrants = nil
-	e.Say("nothing was changed; it would have refused %d uses since %s", countOf(reply), req.GetSince().AsTime().Format(time.RFC3339))
+	e.Say("nothing was changed; it would have refused %d uses since %s", countOf(reply), plain.Stamp(req.GetSince().AsTime()))
 	for _, rule := range reply.GetNeeds() {
 		e.Say("it needs approval by %s", fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}.Quota())
 	}
@@ -104,7 +105,7 @@ func SayUsers(ctx context.Context, e *cli.Env, c *client.Client, t Trial, patien
 	case err != nil && kind.Of(err) != kind.Conflict:
 		e.Say("cannot determine who would be affected: %s", cli.OneLine(err.Error()))
 	case len(uses.GetItems()) > 0:
-		e.Say("%d uses since %s %s:", countOf(uses), req.GetSince().AsTime().Format(time.RFC3339), what)
+		e.Say("%d uses since %s %s:", countOf(uses), plain.Stamp(req.GetSince().AsTime()), what)
 		rows, _ := cli.RowsOf(cli.Message(uses.ProtoReflect()).Get("items"))
 		for line := range strings.Lines(e.Look().TableOf(sumColumns).Add(rows[:min(shown, len(rows))])) {
 			e.Say("  %s", strings.TrimRight(line, " \n"))

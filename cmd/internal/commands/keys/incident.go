@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -281,7 +282,7 @@ func (in *response) survey(ctx context.Context, back impact.Trial) cli.Object {
 	part("uses", "who used "+what+" since "+cmp.Or(back.Since, impact.LastDays+" ago"), impact.UsedTable, uses, err)
 	if at := uses.GetCountedSince(); at != nil {
 		record = record.With("uses_counted_since", at.AsTime())
-		in.env.Say("the counts include these callers' uses since %s; conclave usage list shows single uses", cli.FormatDate(at.AsTime()))
+		in.env.Say("the counts include these callers' uses since %s; conclave usage list shows single uses", plain.Stamp(at.AsTime()))
 	}
 	text, unlisted := coverage(in.key, query, uses)
 	if err == nil && text != "" && !in.env.Structured() {
@@ -312,10 +313,10 @@ func coverage(k *vaultpb.Key, q *vaultpb.ReplayUsesRequest, uses *vaultpb.Replay
 	}
 	switch {
 	case !unlisted.IsZero():
-		text = "A caller who is missing from the record used it on " + cli.FormatDate(unlisted) + "."
+		text = "A caller who is missing from the record used it on " + plain.Stamp(unlisted) + "."
 	case len(uses.GetItems()) > 0:
 	case complete:
-		text = "No recorded use since " + cli.FormatDate(q.GetSince().AsTime()) + "."
+		text = "No recorded use since " + plain.Stamp(q.GetSince().AsTime()) + "."
 	default:
 		text = "The record of this period is incomplete, so it may have been used."
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -254,7 +255,7 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 	case last != nil && last.After(*s.UsesSince):
 		return "by the usage logs of all nodes"
 	}
-	return "no use in the usage logs of any node since " + s.UsesSince.Format(time.RFC3339)
+	return "no use in the usage logs of any node since " + plain.Stamp(*s.UsesSince)
 }
 
 func maker(k *vaultpb.Key, v *vaultpb.KeyVersion) string {

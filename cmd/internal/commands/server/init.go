@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 // InitCommand is `conclave init`.
@@ -64,7 +65,7 @@ func InitCommand() *cobra.Command {
 			settings.announce(cmd, cfg)
 			_, _ = fmt.Fprintf(cmd.ErrOrStderr(),
 				"%s. The administrator's certificate expires on %s; renew it before then with: conclave client-cert renew\nStart the first node:\n  "+
-					"%s\nand talk to it:\n", done, files.Until.Format(time.RFC3339), settings.startCommand())
+					"%s\nand talk to it:\n", done, plain.Stamp(files.Until), settings.startCommand())
 			_, err = fmt.Fprint(cmd.OutOrStdout(), cli.Exports(cfg.API.Advertise, files.CA, files.Certificate, files.Key))
 			return err
 		},

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -123,7 +124,7 @@ func initToStream(cmd *cobra.Command, cfg config.Config, dev, again bool, admin 
 	if err == nil {
 		_, _ = fmt.Fprintf(cmd.ErrOrStderr(),
 			"The archive has ca.crt, %[1]s.crt and %[1]s.key. The certificate expires on %[2]s; renew it before then with: "+
-				"conclave client-cert renew\n", admin, until.Format(time.RFC3339))
+				"conclave client-cert renew\n", admin, plain.Stamp(until))
 	}
 	return err
 }

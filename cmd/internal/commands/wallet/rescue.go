@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -98,7 +99,7 @@ func rescueLine(r *vaultpb.WalletRescue) string {
 	if r == nil {
 		return ""
 	}
-	text := fmt.Sprintf("open to %s until %s", r.GetBy(), r.GetUntil().AsTime().Format(time.RFC3339))
+	text := fmt.Sprintf("open to %s until %s", r.GetBy(), plain.Stamp(r.GetUntil().AsTime()))
 	for _, b := range r.GetBudgets() {
 		if text += fmt.Sprintf("; spent %s of %s", b.GetSpent(), b.GetAmount()); b.GetChainId() != 0 {
 			text += " on chain " + chainName(b.GetChainId())

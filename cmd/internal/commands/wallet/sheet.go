@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -60,7 +60,7 @@ func writeSheet(ctx context.Context, c *client.Client, name string, sheet *cli.L
 // sheetRows has at least one row, also for a message that pays nothing.
 func sheetRows(t *vaultpb.SignedTransaction) (all []sheetRow) {
 	base := sheetRow{
-		Time: t.GetTime().AsTime().Format(time.RFC3339), ID: t.GetId(), Kind: t.GetKind(), Withdrawal: t.GetWithdrawalId(), From: t.GetFrom(),
+		Time: plain.Stamp(t.GetTime().AsTime()), ID: t.GetId(), Kind: t.GetKind(), Withdrawal: t.GetWithdrawalId(), From: t.GetFrom(),
 		Nonce: t.GetNonce(), Replaces: t.GetReplaces(), Contract: t.GetContract(), Method: t.GetMethod(), By: t.GetBy(),
 		Approved: t.GetApproved(), Rescue: t.GetRescue(), Memo: t.GetMemo(),
 	}

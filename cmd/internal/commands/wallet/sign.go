@@ -7,13 +7,13 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -114,7 +114,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 			}
 			defer warn(e, reply.GetWarnings())
 			if at := reply.GetExpiresAt(); at != nil && !e.Structured() {
-				defer e.Say("The transaction expires at %s.", at.AsTime().Format(time.RFC3339))
+				defer e.Say("The transaction expires at %s.", plain.Stamp(at.AsTime()))
 			}
 			if len(reply.GetPsbt()) > 0 && len(reply.GetTransaction()) == 0 {
 				if field := e.Flags.Field; field == "hex" || field == "transaction" { // a script would broadcast an empty line
@@ -203,7 +203,7 @@ func explanation(reply *vaultpb.CheckTransactionReply) string {
 		rows = append(rows, "fee at most\t"+quote.Line(fee))
 	}
 	if at := reply.GetExpiresAt(); at != nil {
-		rows = append(rows, "expires\t"+at.AsTime().Format(time.RFC3339))
+		rows = append(rows, "expires\t"+plain.Stamp(at.AsTime()))
 	}
 	text := table(rows) + limitsTable(reply.GetLimits())
 	if confirmed := reply.GetConfirmationText(); confirmed != "" {

@@ -3,10 +3,10 @@ package narrate
 import (
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 func keysMissing(w io.Writer, e recovery.KeysMissing) {
@@ -15,7 +15,7 @@ func keysMissing(w io.Writer, e recovery.KeysMissing) {
 		why = "is older"
 	}
 	say(w, "warning: %s shows that keys or key versions were made after %s, and the increment that has them %s. A restore loses them. "+
-		"Fetch the newest %s, or a newer backup", e.Log, e.After.Format(time.RFC3339), why, e.Increment)
+		"Fetch the newest %s, or a newer backup", e.Log, plain.Stamp(e.After), why, e.Increment)
 }
 
 func lost(w io.Writer, keys []recovery.LostKey) {

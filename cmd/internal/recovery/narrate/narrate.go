@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -34,7 +35,7 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.Gap:
 			say(w, "%v. So all keys will be held. %s.", e.Err, e.Advice)
 		case recovery.Incremented:
-			say(w, "%s brings the backup forward to %s", e.Path, e.Manifest.Time.Format(time.RFC3339))
+			say(w, "%s brings the backup forward to %s", e.Path, plain.Stamp(e.Manifest.Time))
 		case recovery.Replayed:
 			replayed(w, fsm.Replayed(e))
 		case recovery.Raised:
@@ -46,11 +47,11 @@ func To(w io.Writer) recovery.Progress {
 			listChanges(w, e, "the restored cluster has these changes, which may add access. Undo any that an intruder made")
 		case recovery.AlertsLost:
 			say(w, "warning: any alerts of misuse after %s, such as a touched decoy, are lost. Look for them in your monitoring system",
-				e.After.Format(time.RFC3339))
+				plain.Stamp(e.After))
 		case recovery.OnlyRestrictions:
 			say(w, "warning: %s has only the restrictions that can be replayed. Other changes after %s, such as those of mounts, decoys, "+
 				"address lists and second factors, are lost without being named. Add the newest increment, or a log with --log",
-				e.Path, e.After.Format(time.RFC3339))
+				e.Path, plain.Stamp(e.After))
 		case recovery.ClassicalMaster:
 			say(w, "the master key in this backup is not post-quantum, and a restore undoes any later rotation; rotate it afterwards: "+
 				"conclave help rotate-master")
@@ -60,7 +61,7 @@ func To(w io.Writer) recovery.Progress {
 				"custodians to stay.", e.Path)
 		case recovery.NoIncrement:
 			say(w, "no increment is read (%s), so any keys made after %s are left out, as are other changes that cannot be replayed",
-				e.Path, e.After.Format(time.RFC3339))
+				e.Path, plain.Stamp(e.After))
 		case recovery.KeysMissing:
 			keysMissing(w, e)
 		case recovery.Outdated:
