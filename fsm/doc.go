@@ -14,7 +14,8 @@
 //
 //	the machine            machine, execution, entry, result, errors, requests, actions, rights, level, levelneeds, limits
 //	time and ids           clock, time, uuid
-//	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta
+//	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
+//	                       keytable, storedkey, requesttable, usetable
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, copies,
 //	                       revocation
@@ -23,20 +24,21 @@
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone
-//	classes                classes, classcommands, classorder, classvalid
+//	classes                classes, classcommands, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued
-//	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer, spends,
-//	                       walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop, allowances,
-//	                       amount, addresslists, addresslistcommands
+//	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,
+//	                       spends, walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop,
+//	                       allowances, amount, addresslists, addresslistcommands, walletagain, walletdestination, walletdifference,
+//	                       walletmultisig
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, terms, walletterms, requestnotes
 //	passkeys               passkey, passkeyapproval
-//	nodes                  nodes, capability, serving, authority, restart, view
-//	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master
-//	restore and migration  epoch, held, again, taint, migration
+//	nodes                  nodes, capability, serving, authority, restart, view, leaselength
+//	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master, postquantum
+//	restore and migration  epoch, held, again, taint, migration, addedaccess, eventdetail, replay, unaccounted, urgency
 //
 // Where a change goes
 //
