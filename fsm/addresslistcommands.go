@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Sizes of the changes of address lists.
@@ -208,7 +210,8 @@ func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
 	}
 	why := "this lets " + enumerate(names, "and") + " pay more addresses"
 	if c.Count > 0 {
-		why += "; review them, and compare their hash: conclave wallet address-list " + c.Name + " --staged | sha256sum"
+		why += "; review them, and compare their hash: " +
+			suggest.Command("conclave wallet address-list %s --staged | sha256sum", c.Name)
 	}
 	for _, w := range users {
 		class := x.state.KeyRecord(w.Key).Class

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 func ceremonySubject(id CeremonyID) string       { return "ceremony/" + string(id) }
@@ -53,10 +55,11 @@ func (x *execution) newCeremony(id CeremonyID, purpose Purpose, by Actor, nonce 
 			continue
 		}
 		if open++; other.Purpose == purpose && (other.StartedBy == by || !purpose.Custodial()) {
-			return Ceremony{}, refuse(CodeConflict, "%s started the %s ceremony %s, which is open until %s, and %s: "+
-				"continue it, or abort it (conclave ceremony abort %[3]s --reason TEXT)",
-				other.StartedBy.Name(), purpose, other.ID, other.ExpiresAt, map[bool]string{true: "each custodian may have only one of each kind open",
-					false: "a cluster generates its first master key only once"}[purpose.Custodial()])
+			return Ceremony{}, refuse(CodeConflict, "%s started the %s ceremony %s, which is open until %s, and %s: continue "+
+				"it, or abort it (%s)", other.StartedBy.Name(), purpose, other.ID, other.ExpiresAt,
+				map[bool]string{true: "each custodian may have only one of each kind open",
+					false: "a cluster generates its first master key only once"}[purpose.Custodial()],
+				suggest.Command("conclave ceremony abort %s --reason TEXT", other.ID))
 		}
 	}
 	if open >= MaxCeremonies {

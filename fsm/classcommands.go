@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // CreateClass makes a custom class.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 const (
@@ -106,8 +108,8 @@ type EnrolFactor struct {
 func (c EnrolFactor) apply(x *execution) error {
 	who := x.entry.Actor
 	if was := x.state.Factors().Of(who); was != nil && was.Step != 0 {
-		return refuse(CodeExists, "you already have a second factor; if its device is lost, ask for a reset: conclave factor reset %s",
-			Quoted(WhoOf(who)))
+		return refuse(CodeExists, "you already have a second factor; if its device is lost, ask for a reset: %s",
+			suggest.Command("conclave factor reset %s", WhoOf(who)))
 	}
 	f, err := x.enrolling()
 	if err := cmp.Or(err, validSize("the sealed secret", c.Sealed, 1, maxSealedFactor)); err != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Who names an identity or a group in grants, as the label users does:
@@ -90,7 +92,8 @@ func (w Who) known(s *State) error {
 		}
 	case w.IsGroup():
 		if s.Access().Group(string(w[1:])) == nil {
-			return refuse(CodeNotFound, "there is no group %s; create it with: conclave group add %s WHO", w, w[1:])
+			return refuse(CodeNotFound, "there is no group %s; create it with: %s", w,
+				suggest.Command("conclave group add %s WHO", w[1:]))
 		}
 	case w.role() == RoleCustodian:
 		if indexOfCustodian(roster.Custodians, CustodianName(actor.Name())) < 0 {

@@ -1,10 +1,11 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // A class with ProtectInUse keeps a version that is in use from being destroyed. One function, inUse, decides that when the destruction
@@ -68,15 +69,15 @@ func (s *State) recordedSince(class *Class) Time {
 // NeedsOverride returns the refusal to destroy a version (0: the whole key) that is in use, or nil. It also answers for an active version,
 // so that a caller can ask before it stops the key.
 func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
-	target := string(k.Name)
+	target := suggest.Args("%s", k.Name)
 	if version != 0 {
-		target += fmt.Sprintf(" --version %d", version)
+		target = target.With("--version %d", version)
 	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		if cause, why := s.inUse(k, v, now); cause != "" && v.DestroyAt.IsZero() && (version == 0 || version == v.Version) {
-			return refuse(CodeState, "class %s protects key %s version %d, because %s; to destroy it anyway, run: "+
-				"conclave key destroy %s --override-in-use --reason WHY", k.Class, k.Name, v.Version, why, target)
+			return refuse(CodeState, "class %s protects key %s version %d, because %s; to destroy it anyway, run: %s", k.Class,
+				k.Name, v.Version, why, suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target))
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Issues says what a key signs for others. It is fixed when the key is made, and such a key signs nothing else: who could have it sign any bytes could make
@@ -508,7 +510,8 @@ func (c DeleteTemplate) apply(x *execution) error {
 	}
 	was, has := is.Template(c.Name)
 	if !has {
-		return refuse(CodeNotFound, "key %s has no template %q; see conclave ca show %[1]s", k.Name, clip(c.Name))
+		return refuse(CodeNotFound, "key %s has no template %q; see %s", k.Name, clip(c.Name),
+			suggest.Command("conclave ca show %s", k.Name))
 	}
 	if err := x.restrictAll(); err != nil {
 		return err

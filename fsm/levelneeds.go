@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"strconv"
 	"sync"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Everything that is newer than the oldest feature level declares its level where it is defined. For example, at level 3:
@@ -70,8 +72,9 @@ func (n need) at(level uint32) Result {
 	if n.level <= max(level, oldestLevel) {
 		return Result{}
 	}
-	const format = "%s needs feature level %d, and the cluster is at level %d: upgrade every node, then run: conclave level raise %d"
-	return Result{Code: CodeUnsupported, Message: fmt.Sprintf(format, n.what, n.level, level, max(level, oldestLevel)+1)}
+	const format = "%s needs feature level %d, and the cluster is at level %d: upgrade every node, then run: %s"
+	raise := suggest.Command("conclave level raise %d", max(level, oldestLevel)+1)
+	return Result{Code: CodeUnsupported, Message: fmt.Sprintf(format, n.what, n.level, level, raise)}
 }
 
 func (n need) or(other need) need {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // maxLockdowns at a time: every use that is not remembered looks through them.
@@ -17,7 +19,18 @@ type Selector struct {
 	Owner Who    `cbor:"3,keyasint,omitempty"`
 }
 
-// String is the selector as a flag of the command line.
+// Flag is the selector as a flag of a suggested command.
+func (s Selector) Flag() suggest.Part {
+	switch {
+	case s.Class != "":
+		return suggest.Args("--class %s", s.Class)
+	case s.Owner != "":
+		return suggest.Args("--owner %s", s.Owner)
+	}
+	return suggest.Args("--label %s=%s", s.Label.Name, s.Label.Value)
+}
+
+// String is the selector as events record it, without quotes.
 func (s Selector) String() string {
 	switch {
 	case s.Class != "":
@@ -47,7 +60,7 @@ func (c *Cluster) locks(s Selector, k *Key) bool {
 	return s.Chooses(k)
 }
 
-// MissedBy lists the usable keys that a lockdown would reach at feature level 2 and does not reach here, by the selector that does.
+// MissedBy lists the usable keys that a lockdown would reach at feature level 2 and does not reach here, by the command that does.
 func (s *State) MissedBy(sel Selector) map[string][]string {
 	if sel = s.normalSelector(sel); s.cluster.matchesAlike() || sel.Class != "" {
 		return nil
@@ -63,7 +76,8 @@ func (s *State) MissedBy(sel Selector) map[string][]string {
 				exact = Selector{Label: Label{Name: UsersLabel, Value: user}}
 			}
 		}
-		missed[exact.String()] = append(missed[exact.String()], string(name))
+		command := suggest.Command("conclave lockdown start %s", exact.Flag())
+		missed[command] = append(missed[command], string(name))
 		return true
 	})
 	return missed

@@ -75,7 +75,7 @@ func TestALockdownMatchesStoredSpellingsFromLevel2(t *testing.T) {
 		s.must(s.m.State().Normalise(start))
 		now := s.m.State().Cluster()
 		stopped := now.Lockdown(s.m.State().KeyRecord("short")) != nil
-		if stopped != (level == 2) || stopped == (len(missed["--owner /bob"]) == 1) {
+		if stopped != (level == 2) || stopped == (len(missed["conclave lockdown start --owner /bob"]) == 1) {
 			t.Errorf("level %d: stopped %t, missed %v", level, stopped, missed)
 		}
 		if !stopped {
@@ -168,7 +168,8 @@ func TestALevel1LockdownNamesTheOtherCaseAndEachCanBeLifted(t *testing.T) {
 		t.Errorf("the labels became %v", got)
 	}
 	s.must(fsm.CreateKey{Name: "k", ID: fsm.KeyID(uuid("k")), Algorithm: "aes-256-gcm", Material: material(1), Labels: labels})
-	if missed := s.m.State().MissedBy(fsm.Selector{Label: users("sso/kim")}); len(missed["--label users=sso/Kim"]) != 1 {
+	const start = "conclave lockdown start --label users=sso/Kim"
+	if missed := s.m.State().MissedBy(fsm.Selector{Label: users("sso/kim")}); len(missed[start]) != 1 {
 		t.Errorf("missed %v", missed)
 	}
 	s.must(fsm.UpdateKey{Name: "k", Owner: new(fsm.Actor("spiffe://" + clusterID + "/bob"))})

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 const nodePrefix = "node/"
@@ -273,11 +275,11 @@ func (n Node) checkNewcomer(x *execution) error {
 	case old.RemovedAt != 0:
 		return refuse(CodeConflict, "node %s is being removed: admit it again once the removal is complete (conclave node list)", n.ID)
 	case known && !bytes.Equal(old.IdentityKey, n.IdentityKey):
-		return refuse(CodeExists, "a node %s with another identity key is already a member: "+
-			"choose another name, or remove that node first (conclave node remove %s)", n.ID, n.ID)
+		return refuse(CodeExists, "a node %s with another identity key is already a member: choose another name, or remove "+
+			"that node first (%s)", n.ID, suggest.Command("conclave node remove %s", n.ID))
 	case known:
-		return refuse(CodeExists, "node %s is already a member: if it lost its disk, remove it first (conclave node remove %s), because its "+
-			"votes still count", n.ID, n.ID)
+		return refuse(CodeExists, "node %s is already a member: if it lost its disk, remove it first (%s), because its votes "+
+			"still count", n.ID, suggest.Command("conclave node remove %s", n.ID))
 	case x.state.nodes.Len() >= MaxNodes:
 		return refuse(CodeLimit, "the cluster has %d nodes, which is its limit", MaxNodes)
 	}
@@ -286,8 +288,8 @@ func (n Node) checkNewcomer(x *execution) error {
 			return refuse(CodeConflict, "node %s has the identity key of node %s: give each node its own keystore", n.ID, m.ID)
 		}
 		if m.Witness && n.Witness {
-			return refuse(CodeConflict, "node %s is already the cluster's witness, and several witnesses could form a majority that serves no "+
-				"keys; remove it first (conclave node remove %[1]s)", m.ID)
+			return refuse(CodeConflict, "node %s is already the cluster's witness, and several witnesses could form a majority "+
+				"that serves no keys; remove it first (%s)", m.ID, suggest.Command("conclave node remove %s", m.ID))
 		}
 	}
 	if n.Witness {

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // A KMIP object is a secret that is handed out to clients. Each one is a key of its own: the key's only version is an AES key that
@@ -176,7 +178,8 @@ func (k *Key) Advise(message string) string {
 }
 
 func (a attempt) ifDestroyedByClient(Permission) Permission {
-	return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: conclave kmip restore %s", a.name)
+	return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: %s",
+		suggest.Command("conclave kmip restore %s", a.name))
 }
 
 func (k Key) errObjectIsFixed() error {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Permission is the verdict on one use.
@@ -205,7 +207,8 @@ func (a attempt) ifNeverExportable(p Permission) Permission {
 func (a attempt) ifDuplicateCompromised(p Permission) Permission {
 	const why = "the same key is recorded as compromised under another name"
 	if a.deed.use == protects || a.deed.use == exports || a.onlyVerifies() {
-		return denyUse(CodeState, "%s, so it cannot be used to %s; report this key too: conclave incident %s", why, a.op.Verb(), a.name)
+		return denyUse(CodeState, "%s, so it cannot be used to %s; report this key too: %s", why, a.op.Verb(),
+			suggest.Command("conclave incident %s", a.name))
 	}
 	p.Warning = why + ": do not rely on anything it has produced since"
 	return p
@@ -215,8 +218,8 @@ func (a attempt) ifDuplicateCompromised(p Permission) Permission {
 func (a attempt) ifLockedDown(p Permission) Permission {
 	suspended := a.inState(StateSuspended)
 	if !suspended.Allowed || a.onlyVerifies() {
-		return denyUse(CodeState, "the key is suspended by a lockdown (%s); lifting it needs approval: conclave lockdown lift %s --reason WHY",
-			clip(a.lockdown.Reason), a.lockdown.Selector)
+		return denyUse(CodeState, "the key is suspended by a lockdown (%s); lifting it needs approval: %s",
+			clip(a.lockdown.Reason), suggest.Command("conclave lockdown lift %s --reason WHY", a.lockdown.Selector.Flag()))
 	}
 	p.Warning = cmp.Or(p.Warning, suspended.Warning)
 	return p
@@ -229,13 +232,13 @@ func (a attempt) ifHeld(p Permission) Permission {
 		p.Warning = "the key is held since a new epoch began: it may have been revoked in the previous epoch"
 		return p
 	case a.is(heldByName):
-		return denyUse(CodeState, "the key is held since a new epoch began: an earlier restriction could not be replayed; "+
-			"an administrator must look it up (conclave log list --action key.hold), repeat it, and release the key: conclave key release %s",
-			a.name)
+		return denyUse(CodeState, "the key is held since a new epoch began: an earlier restriction could not be replayed; an "+
+			"administrator must look it up (conclave log list --action key.hold), repeat it, and release the key: %s",
+			suggest.Command("conclave key release %s", a.name))
 	}
-	return denyUse(CodeState, "the key is held since a new epoch began at %s: the cluster lost its latest entries, and one of them may have "+
-		"revoked the key; an administrator who can rule that out can release it: conclave key release %s (or --class, --label)",
-		stamp(a.heldSince), a.name)
+	return denyUse(CodeState, "the key is held since a new epoch began at %s: the cluster lost its latest entries, and one "+
+		"of them may have revoked the key; an administrator who can rule that out can release it: %s (or --class, --label)",
+		stamp(a.heldSince), suggest.Command("conclave key release %s", a.name))
 }
 
 // onlyVerifies reports whether this is a verification with a partner's key. Such a key has no other use here, so a warning in

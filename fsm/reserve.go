@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // ReserveUse is how a node gets a block of a use budget, or more for the one it has: the right to Want, or at the least to Need, counted
@@ -140,7 +142,8 @@ func (c ReserveUse) exhausted(x *execution, k *Key, limit UseLimit) error {
 	}
 	renewal := "raise it (conclave key limit)"
 	if x.state.FeatureLevel() >= presumedLevel && x.state.Ledger().Unaccounted(k) {
-		renewal = fmt.Sprintf("release it, since it is held after a restore or recovery (conclave key release %s --limits)", k.Name)
+		renewal = "release it, since it is held after a restore or recovery (" +
+			suggest.Command("conclave key release %s --limits", k.Name) + ")"
 	}
 	if limit.Per != 0 {
 		renewal = "it is renewed at " + stamp(limit.renewal(x.state.now)) + ", or " + renewal

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Standing is a member's part in serving keys.
@@ -278,9 +280,10 @@ func (c RemoveNode) outnumbers(x *execution, n Node) error {
 	if 2*stay > len(roster.Nodes) {
 		return nil
 	}
-	return refuse(CodeConflict, "without node %s only %d of the %d nodes in roster version %d would remain, and custodians require more "+
-		"than half: they must first sign a roster without it, with: conclave ceremony roster --leave-out %s; "+
-		"if someone else may have the machine, remove it immediately with --stolen", n.ID, stay, len(roster.Nodes), roster.Version, n.ID)
+	return refuse(CodeConflict, "without node %s only %d of the %d nodes in roster version %d would remain, and custodians "+
+		"require more than half: they must first sign a roster without it, with: %s; if someone else may have the machine, "+
+		"remove it immediately with --stolen", n.ID, stay, len(roster.Nodes), roster.Version,
+		suggest.Command("conclave ceremony roster --leave-out %s", suggest.List(n.ID)))
 }
 
 // forget takes a node out of the state.

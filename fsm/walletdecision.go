@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // decision is the way of one transaction through a wallet's rules. Making it changes nothing.
@@ -67,8 +69,9 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 		return d, refuse(p.Code, "wallet %s: %s", c.Name, p.Message)
 	}
 	if ws.Held(d.wallet) {
-		return d, refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent last is not known: "+
-			"compare its history with the chain, and have its approvers release it (conclave wallet release %[1]s)", c.Name)
+		return d, refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent "+
+			"last is not known: compare its history with the chain, and have its approvers release it (%s)", c.Name,
+			suggest.Command("conclave wallet release %s", c.Name))
 	}
 	if d.wallet.AwaitsDescriptor() {
 		return d, refuse(CodeState, "%s", d.wallet.WhyIncomplete())

@@ -7,6 +7,8 @@ import (
 	"math/big"
 	"slices"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // MaxRescue bounds how long one approval opens a rescue.
@@ -128,7 +130,8 @@ func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
 		return refuse(CodeState, "wallet %s is %s, and only one that is compromised or deactivated is rescued: see conclave key revoke",
 			k.Name, k.PrimaryVersion().State)
 	case s.Wallets().Held(w):
-		return refuse(CodeState, "wallet %s is held: have its approvers release it first (conclave wallet release %[1]s)", k.Name)
+		return refuse(CodeState, "wallet %s is held: have its approvers release it first (%s)", k.Name,
+			suggest.Command("conclave wallet release %s", k.Name))
 	case w.Rules.Rescue == "":
 		return refuse(CodeState, "the rules of wallet %s have no rescue address: add one with its approvers (conclave wallet set-rules)", k.Name)
 	case p.To != w.Rules.Rescue:

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // MaxRefusals bounds WalletRules.StopAfterRefusals, and so what a wallet remembers of them.
@@ -96,6 +98,7 @@ func (d *decision) byStop() error {
 	if !d.wallet.Stopped {
 		return nil
 	}
-	const format = "wallet %s is stopped after too many refusals, until its approvers release it (conclave wallet release %[1]s)"
-	return d.unlessWayOut("the number of refusals", refuse(CodeState, format, d.Name))
+	const format = "wallet %s is stopped after too many refusals, until its approvers release it (%s)"
+	return d.unlessWayOut("the number of refusals",
+		refuse(CodeState, format, d.Name, suggest.Command("conclave wallet release %s", d.Name)))
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -354,7 +355,9 @@ func (a *Authority) certify(ctx context.Context, from fsm.NodeID, q certifyQuest
 	s := a.plane.State()
 	n, member := s.Node(q.Node)
 	if !member || !control.Trusted(s, q.Node) {
-		return nil, fmt.Errorf("%w: node %s gets no certificate for clients; custodians admit it with: conclave ceremony roster --admit %s --identity FILE", control.ErrNotEnrolled, q.Node, q.Node)
+		return nil, fmt.Errorf("%w: node %s gets no certificate for clients; custodians admit it with: %s",
+			control.ErrNotEnrolled, q.Node,
+			suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(q.Node)))
 	}
 	authority, err := a.present(ctx, s)
 	if err != nil {

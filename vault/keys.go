@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -168,9 +169,8 @@ func (ks *Keys) written(ctx context.Context, name fsm.KeyName, r fsm.Result) (fs
 func (ks *Keys) Rotate(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, activateAt time.Time, suspended bool) (fsm.Key, uint64, error) {
 	return ks.rotate(ctx, c, fsm.ActionOf(fsm.RotateKey{}), name, func(s *fsm.State, k fsm.Key) (fsm.Result, error) {
 		if k.Kind().Rotation == fsm.RotatesByHolder { // the state machine would say so, after the HSM made a key for nothing
-			return fsm.Result{}, fmt.Errorf("%w: key %s has only a public key here, so its holder rotates it: store their next public key "+
-				"(conclave key rotate %s --public-file FILE)",
-				control.ErrInvalid, name, name)
+			return fsm.Result{}, fmt.Errorf("%w: key %s has only a public key here, so its holder rotates it: store their next "+
+				"public key (%s)", control.ErrInvalid, name, suggest.Command("conclave key rotate %s --public-file FILE", name))
 		}
 		next, m, err := ks.nextMaterial(ctx, s, k)
 		if err != nil {

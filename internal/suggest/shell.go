@@ -61,7 +61,10 @@ func isAlphanumeric(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-func isInvisible(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+func isInvisible(r rune) bool {
+	const blankBraille = '\u2800'
+	return r == utf8.RuneError || r == blankBraille || !unicode.IsPrint(r) || unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r)
+}
 
 // escaped uses the dollar-single-quotes of POSIX.1-2024 for what does not survive being copied from a terminal or a web page:
 // control characters, invisible characters, malformed UTF-8 and repeated spaces.

@@ -6,6 +6,7 @@ package suggest
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -14,8 +15,8 @@ import (
 //
 //	suggest.Command("conclave key suspend %s --reason %s", name, reason)
 //
-// The pattern is a constant. Its own words are printed as they stand. A word with a verb (%s, %d, %x or %v, without an index or a
-// width) becomes exactly one argument, and is quoted if necessary. A Part in the place of a whole word adds its own words.
+// The pattern is a constant. Its own words are printed as they stand. A word with a verb (such as %s or %d, without an index,
+// and never %q) becomes exactly one argument, and is quoted if necessary. A Part in the place of a whole word adds its own words.
 // The word after a flag is taken for the flag's value, so write positional arguments before a flag that takes no value.
 func Command(pattern string, values ...any) string { return Args(pattern, values...).String() }
 
@@ -81,10 +82,32 @@ func Words(args ...string) Part {
 	return part
 }
 
+// Each repeats a pattern with one verb for each of the values, as a repeatable flag needs it.
+func Each[S ~string](pattern string, values []S) (part Part) {
+	for _, v := range values {
+		part = append(part, Args(pattern, v)...)
+	}
+	return part
+}
+
 // With returns the part followed by more arguments. The pattern is as for Command.
 func (p Part) With(pattern string, values ...any) Part {
 	return slices.Concat(p, Args(pattern, values...))
 }
+
+// Fill puts a value in the place of a placeholder, such as NAME, in a text with finished commands. It leaves longer words and
+// quoted arguments alone, because those are users' text. The value must not begin with a dash.
+func Fill(text, placeholder, value string) string {
+	return argument.ReplaceAllStringFunc(text, func(found string) string {
+		if rest, is := strings.CutPrefix(found, " "+placeholder); is && strings.Trim(rest, ".,;:)") == "" {
+			return " " + Local.Word(value) + rest
+		}
+		return found
+	})
+}
+
+// argument matches a space and the word after it.
+var argument = regexp.MustCompile(` (\$?('[^']*'|\\')+|\S+)`)
 
 // List returns the value of a flag that splits at commas. Use it for a single item too.
 func List[S ~string](items ...S) string {

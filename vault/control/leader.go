@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -206,8 +207,9 @@ func (p *Plane) mayVouch(from fsm.NodeID) error {
 		return nil
 	}
 	roster, _ := s.Roster()
-	return fmt.Errorf("%w: roster version %d does not list node %s with its present key, or the node is being removed; call another node, or have custodians admit it with: conclave ceremony roster --admit %s --identity FILE",
-		ErrNotEnrolled, roster.Version, from, from)
+	return fmt.Errorf("%w: roster version %d does not list node %s with its present key, or the node is being removed; call "+
+		"another node, or have custodians admit it with: %s", ErrNotEnrolled, roster.Version, from,
+		suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(from)))
 }
 
 // WitnessError tells who calls the witness where to go.

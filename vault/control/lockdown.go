@@ -32,7 +32,7 @@ func (p *Plane) StartLockdown(ctx context.Context, c policy.Principal, id fsm.Re
 		if more := len(names) - maxMissed; more > 0 {
 			names = append(names[:maxMissed], fmt.Sprintf("and %d more", more))
 		}
-		lines = append(lines, fmt.Sprintf("%s (conclave lockdown start %s)", strings.Join(names, ", "), command))
+		lines = append(lines, fmt.Sprintf("%s (%s)", strings.Join(names, ", "), command))
 	}
 	if err == nil {
 		err = fmt.Errorf("%w: the lockdown is in force, but incomplete", ErrInvalid)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -43,8 +44,8 @@ func (i Issuer) certificate(serial string) (Certificate, error) {
 	}
 	c := Certificate{Issued: i.State.Issuers().Issued(i.Key, f.serial(serial)), Index: i.State.Applied()}
 	if c.Issued == nil {
-		return Certificate{}, fmt.Errorf("%w: %s has issued no certificate with the serial number %.60q, or it has expired; "+
-			"see conclave ca certificates %[2]s", guard.ErrNotFound, i.Key, serial)
+		return Certificate{}, fmt.Errorf("%w: %s has issued no certificate with the serial number %.60q, or it has expired; see %s",
+			guard.ErrNotFound, i.Key, serial, suggest.Command("conclave ca certificates %s", i.Key))
 	}
 	if chain, _ := i.Chain(c.Version); c.Certificate != nil {
 		c.Text, c.Chain = f.text(c.Certificate), ChainPEM(chain)
@@ -221,8 +222,8 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		return Certificate{}, err
 	}
 	if end := target.NotAfter.Time(); end.Before(k.now(ctx)) {
-		return Certificate{}, invalid("the certificate expired on %s and needs no revocation; a renewal may have the same key: "+
-			"see conclave ca certificates %s", end.Format(time.RFC3339), i.Key)
+		return Certificate{}, invalid("the certificate expired on %s and needs no revocation; a renewal may have the same key: see %s",
+			end.Format(time.RFC3339), suggest.Command("conclave ca certificates %s", i.Key))
 	}
 	order := func(one *fsm.Issued) fsm.Command {
 		cmd := fsm.RevokeIssued{Key: i.Key, Version: one.Version, Serial: one.Serial, NotAfter: one.NotAfter, Subject: one.Subject, Cause: cmp.Or(r.Cause, "unspecified"), Reason: r.Reason}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -290,7 +291,8 @@ func (k *Keeper) begin(ctx context.Context, c policy.Principal, kind fsm.Issues,
 	j.Issuer, err = k.find(ctx, c, fsm.OpIssue, o.Issuer, o.Template, func(i Issuer) error {
 		var has bool
 		if j.template, has = i.Template(o.Template); !has {
-			return cmp.Or(i.must(kind), fmt.Errorf("%w: %s has no template %.64q; see conclave ca show %[2]s", guard.ErrNotFound, i.Key, o.Template))
+			return cmp.Or(i.must(kind), fmt.Errorf("%w: %s has no template %.64q; see %s", guard.ErrNotFound, i.Key, o.Template,
+				suggest.Command("conclave ca show %s", i.Key)))
 		}
 		return i.must(kind)
 	})

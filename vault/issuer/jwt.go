@@ -18,6 +18,7 @@ import (
 	"github.com/go-jose/go-jose/v4/cryptosigner"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -108,8 +109,8 @@ func (j job) tokenNames(names []string) (_ []string, err error) {
 		}
 	}
 	if len(valuesOf(names, "sub")) != 1 || len(valuesOf(names, "aud")) == 0 {
-		return nil, invalid("a token needs one subject and at least one audience, and template %s does not determine them for you: "+
-			"specify them; see conclave ca show %s", j.template.Name, j.Key)
+		return nil, invalid("a token needs one subject and at least one audience, and template %s does not determine them for "+
+			"you: specify them; see %s", j.template.Name, suggest.Command("conclave ca show %s", j.Key))
 	}
 	if names, err = normalNames(names, "sub", "aud"); err != nil {
 		return nil, err
@@ -133,7 +134,8 @@ func (k *Keeper) IssueJWT(ctx context.Context, c policy.Principal, o Order) (Tok
 	}
 	claims, err := fixedClaims(j.template, j.fill)
 	if err != nil {
-		return Token{}, &control.Refused{Code: fsm.CodeDenied, Message: fmt.Sprintf("template %s: %v; see conclave ca show %s", j.template.Name, err, j.Key)}
+		return Token{}, &control.Refused{Code: fsm.CodeDenied, Message: fmt.Sprintf("template %s: %v; see %s", j.template.Name,
+			err, suggest.Command("conclave ca show %s", j.Key))}
 	}
 	t := Token{ID: rand.Text(), Subject: valuesOf(names, "sub")[0], Audiences: valuesOf(names, "aud"), NotAfter: j.now.Add(j.life), Version: j.Record.Primary}
 	maps.Copy(claims, map[string]any{

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -240,7 +241,8 @@ func (j job) allows(name string) bool {
 func (j job) checkNames(names []string) error {
 	for _, name := range names {
 		if !j.allows(name) {
-			return &control.Refused{Code: fsm.CodeDenied, Message: fmt.Sprintf("template %s does not allow you %s; see conclave ca show %s", j.template.Name, name, j.Key)}
+			return &control.Refused{Code: fsm.CodeDenied, Message: fmt.Sprintf("template %s does not allow you %s; see %s",
+				j.template.Name, name, suggest.Command("conclave ca show %s", j.Key))}
 		}
 	}
 	return nil

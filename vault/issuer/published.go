@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -64,7 +65,8 @@ func (i Issuer) vouchesFor(v fsm.KeyVersion, needed bool) bool {
 // notHeld refuses to speak for a key whose revocations the cluster may have lost. Verifiers keep what they have. That no version is to be trusted can always be said.
 func (i Issuer) notHeld() error {
 	if i.State.Cluster().Hold.Holds(i.Record) && slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return i.vouchesFor(v, true) }) {
-		return fmt.Errorf("%w: %s currently publishes nothing; see conclave key show %[2]s", guard.ErrNotFound, i.Key)
+		return fmt.Errorf("%w: %s currently publishes nothing; see %s", guard.ErrNotFound, i.Key,
+			suggest.Command("conclave key show %s", i.Key))
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -134,7 +135,8 @@ func (j job) principals(asked []string) (names []string, err error) {
 	}
 	if len(asked) == 0 {
 		if names = append(j.named("user"), j.named("host")...); len(names) == 0 {
-			return nil, invalid("template %s has no default name for you: specify the principals; see conclave ca show %s", j.template.Name, j.Key)
+			return nil, invalid("template %s has no default name for you: specify the principals; see %s", j.template.Name,
+				suggest.Command("conclave ca show %s", j.Key))
 		}
 	}
 	if names, err = normalNames(names, "user", "host", "ip"); err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
@@ -181,11 +182,11 @@ func (i Issuer) TrustedBy() (rules, providers []string) {
 
 func (t trust) danger() string {
 	if t.Provider != nil {
-		return fmt.Sprintf("anyone who has the key can impersonate the provider %s (give it another --ca, or: conclave provider remove %[1]s)",
-			t.Name)
+		return fmt.Sprintf("anyone who has the key can impersonate the provider %s (give it another --ca, or: %s)", t.Name,
+			suggest.Command("conclave provider remove %s", t.Name))
 	}
-	return fmt.Sprintf("anyone who has the key can authenticate to this cluster through the rule %s, which does not check revocations "+
-		"(conclave client-cert distrust %[1]s)", t.Name)
+	return fmt.Sprintf("anyone who has the key can authenticate to this cluster through the rule %s, which does not check "+
+		"revocations (%s)", t.Name, suggest.Command("conclave client-cert distrust %s", t.Name))
 }
 
 // maxNamed authorities stand in the warning of one rule; the others are counted.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Warnings says what is against an authority.
@@ -98,7 +99,8 @@ func (i Issuer) stands(c *fsm.Issued) bool {
 }
 
 func notRevoked(c *fsm.Issued) string {
-	return fmt.Sprintf("%s has not revoked its certificate (conclave ca revoke %[1]s %s --cause ca-compromise)", c.Key, c.Serial)
+	return fmt.Sprintf("%s has not revoked its certificate (%s)", c.Key,
+		suggest.Command("conclave ca revoke %s %s --cause ca-compromise", c.Key, c.Serial))
 }
 
 // endAbove is what is left to do where an authority signs no revocations.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Namesake explains to a provider's user NAME~N why the grants for NAME do not apply. It is empty for everyone else. It depends only
@@ -26,5 +27,6 @@ func Namesake(s *fsm.State, id fsm.Actor) string {
 		return why + ". If both are the same account or job, add the provider under a new name with a --subject-claim that they share"
 	}
 	return why + fmt.Sprintf(", as when an account is deleted and recreated. If a recreated account should keep its grants, "+
-		"an administrator can repeat conclave provider add %s with --subject-claim %s", a.Name, p.IdentityClaim)
+		"an administrator can repeat %s with --subject-claim %s", suggest.Command("conclave provider add %s", a.Name),
+		p.IdentityClaim)
 }

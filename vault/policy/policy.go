@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 var (
@@ -325,12 +326,12 @@ func vouched(s *fsm.State, p Principal) error {
 		by = a.Name
 	}
 	if denied {
-		what := "--identity " + d.Identity
+		what := suggest.Args("--identity %s", d.Identity)
 		if d.Serial != "" {
-			what = "--serial 0x" + d.Serial
+			what = suggest.Args("--serial 0x%s", d.Serial)
 		}
-		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: conclave client-cert deny %s %s --undo",
-			ErrRevoked, d.Index, by, what)
+		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: %s", ErrRevoked, d.Index,
+			suggest.Command("conclave client-cert deny %s %s --undo", by, what))
 	}
 	return Unstolen(s, p)
 }

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Panic describes a panic that was caught.
@@ -29,8 +30,9 @@ type PanicError struct {
 }
 
 func (e *PanicError) Error() string {
-	return fmt.Sprintf("this build of Conclave has a bug, and panics on the entry (%s). Install a build that can apply it. If there is "+
-		"none and all nodes fail, use conclave recover --stop-before %d (conclave help entry-panics)", e.Value, e.Index)
+	return fmt.Sprintf("this build of Conclave has a bug, and panics on the entry (%s). Install a build that can apply it. "+
+		"If there is none and all nodes fail, use %s (conclave help entry-panics)", e.Value,
+		suggest.Command("conclave recover --stop-before %d", e.Index))
 }
 
 // ApplyTo is Machine.Apply, and returns a *PanicError instead of panicking. The machine must not be used after an error.

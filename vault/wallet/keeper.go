@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -72,7 +73,8 @@ func (w Wallet) Cautions() []string {
 		all = append(all, leftBehind(w.Wallet)...)
 	}
 	if w.Stopped {
-		all = append(all, w.WhyStopped()+". Its approvers can release it: conclave wallet release "+string(w.Key.Name))
+		all = append(all, w.WhyStopped()+". Its approvers can release it: "+
+			suggest.Command("conclave wallet release %s", string(w.Key.Name)))
 	}
 	if period := w.Rules.Period; period < shortPeriod {
 		n, unit := period.Seconds(), "second"

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // proofFormat opens a proof of a key's events.
@@ -44,8 +45,9 @@ func (rep *Report) proof(in *lines, from, count string, keys Keys, uncounted boo
 
 func (rep *Report) counted(count string, keys Keys) error {
 	if count == "" {
-		return finding("the first line does not say how many events the key has, so events may have been taken out: conclave log prove %s makes a new proof; "+
-			"one from an archive has no count, and --uncounted verifies the events that it has", rep.Key)
+		return finding("the first line does not say how many events the key has, so events may have been taken out: %s makes "+
+			"a new proof; one from an archive has no count, and --uncounted verifies the events that it has",
+			suggest.Command("conclave log prove %s", rep.Key))
 	}
 	if err := (Count{rep.Checkpoint, rep.Key, rep.Events, rep.First}).Check(count, keys); err != nil {
 		return finding("the count of the key's events: %v", err)

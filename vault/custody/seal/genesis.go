@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -174,8 +175,9 @@ func (k *Keeper) toDealer(ctx context.Context, c policy.Principal, id fsm.Ceremo
 		return fsm.Ceremony{}, 0, fmt.Errorf("%w: there is no such ceremony: %q", control.ErrCeremony, id)
 	}
 	if _, err := control.Ask[struct{}](ctx, k.plane, open.Dealer, kind, message); errors.Is(err, control.ErrUnavailable) {
-		return fsm.Ceremony{}, 0, fmt.Errorf("node %s deals the shares, and does not answer; if it is lost, the person who started the "+
-			"ceremony aborts it (conclave ceremony abort %s) and starts another: %w", open.Dealer, id, err)
+		return fsm.Ceremony{}, 0, fmt.Errorf("node %s deals the shares, and does not answer; if it is lost, the person who "+
+			"started the ceremony aborts it (%s) and starts another: %w", open.Dealer,
+			suggest.Command("conclave ceremony abort %s", id), err)
 	} else if err != nil {
 		return fsm.Ceremony{}, 0, err
 	}

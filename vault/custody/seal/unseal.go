@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -144,8 +145,9 @@ func mayReceive(s *fsm.State, roster fsm.Roster, node fsm.NodeID) error {
 	case !member:
 		return fmt.Errorf("%w: node %s is not a member of the cluster, so it gets no share", control.ErrCeremony, node)
 	default:
-		return fmt.Errorf("%w: roster version %d does not list node %s with its present key, so it gets no share; custodians admit it with: conclave ceremony roster --admit %s --identity FILE",
-			control.ErrCeremony, roster.Version, node, node)
+		return fmt.Errorf("%w: roster version %d does not list node %s with its present key, so it gets no share; custodians "+
+			"admit it with: %s", control.ErrCeremony, roster.Version, node,
+			suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(node)))
 	}
 }
 

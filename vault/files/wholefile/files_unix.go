@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
@@ -102,7 +103,7 @@ func CheckPrivate(path string, info fs.FileInfo) error {
 }
 
 // RestrictCommand returns the command by which a user keeps others out of a file.
-func RestrictCommand(path string) string { return "chmod 600 " + path }
+func RestrictCommand(path string) string { return suggest.Command("chmod 600 %s", path) }
 
 // CopyPermissions gives a file the mode of another, or its access list on Windows.
 func CopyPermissions(to, from string) error {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/identity/foreign"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -98,7 +99,8 @@ func (q Query) answer(s *fsm.State, c policy.Principal) (Explanation, error) {
 		case err != nil:
 			return Explanation{}, invalid(err)
 		case who.IsGroup():
-			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see conclave grant list --who %[1]s", who))
+			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see %s", who,
+				suggest.Command("conclave grant list --who %s", who)))
 		}
 		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), knownGroups(s, who), false
 	} else if !overseer && policy.Authorize(s, c, fsm.ReadKey, on) != nil && !asked.Ask(s, nil).Allowed {

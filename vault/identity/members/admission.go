@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -222,7 +223,8 @@ func (k *Keeper) checkToken(s *fsm.State, q joinRequest) error {
 	if !found || subtle.ConstantTimeCompare(t.Hash, hash[:]) != 1 || t.Node != q.Node.ID || fsm.TimeOf(k.plane.Now()).After(t.ExpiresAt) ||
 		(t.UsedBy != nil && string(t.UsedBy) != string(q.Node.IdentityKey)) {
 		k.log.Warn("a join was refused", "node", string(q.Node.ID), "token", q.TokenID)
-		return fmt.Errorf("%w: it is unknown, used, expired, or for another node; make one with: conclave node token %s", control.ErrToken, q.Node.ID)
+		return fmt.Errorf("%w: it is unknown, used, expired, or for another node; make one with: %s", control.ErrToken,
+			suggest.Command("conclave node token %s", q.Node.ID))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/identity/foreign"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -107,12 +108,13 @@ func deniable(s *fsm.State, order fsm.DenyForeign) error {
 		return fmt.Errorf("serial %s has digits only, and some programs write decimal numbers: if it is hex write 0x%s, if it is decimal write 0x%x", order.Serial, order.Serial, n)
 	}
 	if ofAuthority(s, order) {
-		return fmt.Errorf("serial %s belongs to a CA, and a denial applies to one client's certificate; to reject everything that the CA "+
-			"issued: conclave client-cert distrust %.80s", order.Serial, order.Authority)
+		return fmt.Errorf("serial %s belongs to a CA, and a denial applies to one client's certificate; to reject everything "+
+			"that the CA issued: %s", order.Serial, suggest.Command("conclave client-cert distrust %.80s", order.Authority))
 	}
 	known := s.Access().Identity(fsm.Who(order.Authority+"/"+order.Identity).Actor(s.ClusterID())) != nil // a provider may call somebody @kim
 	if group, is := strings.CutPrefix(order.Identity, "@"); is && !known {
-		return fmt.Errorf("%.80s is a group, and this denies one identity; forbid the group its actions: conclave deny @%.80s/%.80s ACTIONS PATH", order.Identity, order.Authority, strings.TrimPrefix(group, order.Authority+"/"))
+		return fmt.Errorf("%.80s is a group, and this denies one identity; forbid the group its actions: %s", order.Identity,
+			suggest.Command("conclave deny @%.80s/%.255s ACTIONS PATH", order.Authority, strings.TrimPrefix(group, order.Authority+"/")))
 	}
 	if a := s.Foreign().Authority(order.Authority); a != nil && order.Identity != "" {
 		return foreign.CanName(*a, order.Identity)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -246,7 +247,8 @@ func (k *Keeper) understood(ctx context.Context, s *fsm.State) ([]fsm.NodeLevel,
 	answers, _ := k.ask(ctx, s)
 	for _, a := range answers {
 		if a.Role == unreachable {
-			return nil, fmt.Errorf("%w: node %s does not answer (%s), so it may not understand the level; bring it back, or remove it (conclave node remove %s)", control.ErrUnavailable, a.ID, a.Error, a.ID)
+			return nil, fmt.Errorf("%w: node %s does not answer (%s), so it may not understand the level; bring it back, or "+
+				"remove it (%s)", control.ErrUnavailable, a.ID, a.Error, suggest.Command("conclave node remove %s", a.ID))
 		}
 		all = append(all, fsm.NodeLevel{Node: a.ID, Understands: a.Understands})
 	}

@@ -19,7 +19,7 @@ func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSessi
 	switch {
 	case job && (p.SubjectClaim == "sub" || p.IdentityClaim == "sub") && !groupHasGrant(s, a, open):
 		return []string{fmt.Sprintf("no grant names %s. The claim sub of a CI job differs for each branch, tag and environment; "+
-			"to give all of them one identity, add the provider under a new name with: conclave provider add %s", who, settings)}
+			"to give all of them one identity, add the provider under a new name with: %s", who, settings)}
 	case later && first == called:
 		return []string{policy.Namesake(s, who.Actor(s.ClusterID()))}
 	}
@@ -31,13 +31,13 @@ func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSessi
 	return nil
 }
 
-// projectSettings recognises the token of a CI job, and returns the flags that make its project the identity.
-func (c claims) projectSettings() (flags string, job bool) {
+// projectSettings recognises the token of a CI job, and returns the command that makes its project the identity.
+func (c claims) projectSettings() (command string, job bool) {
 	switch subject := c.name("sub"); {
 	case strings.HasPrefix(subject, "repo:") || c["repository"] != nil && c["ref"] != nil:
-		return "--preset github (or --subject-claim repository_id --identity-claim repository)", true
+		return "conclave provider add --preset github (or --subject-claim repository_id --identity-claim repository)", true
 	case strings.HasPrefix(subject, "project_path:") || c["project_path"] != nil && c["ref"] != nil:
-		return "--preset gitlab (or --subject-claim project_id --identity-claim project_path)", true
+		return "conclave provider add --preset gitlab (or --subject-claim project_id --identity-claim project_path)", true
 	}
 	return "", false
 }
