@@ -114,8 +114,9 @@ func RosterRemarks[N interface {
 	for _, n := range members {
 		if convened && !n.GetInRoster() && !slices.Contains(without, n.GetStanding()) {
 			gone = slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return name == n.GetId() }) // the same roster admits it and forgets its former keys
-			all = append(all, fmt.Sprintf("node %s is not in the roster: it gets no shares, has no vote and does not act for clients; "+
-				"custodians can admit it with: conclave ceremony roster --admit %[1]s --identity FILE", n.GetId()))
+			all = append(all, fmt.Sprintf("node %s is not in the roster: it gets no shares, has no vote and does not act for "+
+				"clients; custodians can admit it with: %s", n.GetId(),
+				suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(n.GetId()))))
 		}
 	}
 	if len(gone) > 0 {

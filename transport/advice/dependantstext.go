@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
@@ -132,7 +133,7 @@ func refusedCaller(c *vaultpb.VersionCaller) bool {
 func askerLine(v *vaultpb.VersionDependants, c *vaultpb.VersionCaller) string {
 	what := " asked for it while it was scheduled for destruction, last on " + plain.Date(c.GetLast().AsTime())
 	if c.GetPrincipal() == "" {
-		return "a caller" + what + whoSeesNames + "conclave usage list --key " + v.GetKey()
+		return "a caller" + what + whoSeesNames + suggest.Command("conclave usage list --key %s", v.GetKey())
 	}
 	return CallerName(c) + what
 }
@@ -156,10 +157,10 @@ func dependantLines(v *vaultpb.VersionDependants) (all []string) {
 	case v.GetLastUsedAt() == nil:
 	case v.GetCallersHidden():
 		all = append(all, "callers whose names you may not see, last on "+plain.Date(last)+whoSeesNames+
-			fmt.Sprintf("conclave key dependants %s --version %d", v.GetKey(), v.GetVersion()))
+			suggest.Command("conclave key dependants %s --version %d", v.GetKey(), v.GetVersion()))
 	case v.GetOtherUses() > 0:
-		all = append(all, fmt.Sprintf("%s by further callers: conclave usage list --key %s --version %d",
-			plain.Count(int(v.GetOtherUses()), "use"), v.GetKey(), v.GetVersion()))
+		all = append(all, fmt.Sprintf("%s by further callers: %s", plain.Count(int(v.GetOtherUses()), "use"),
+			suggest.Command("conclave usage list --key %s --version %d", v.GetKey(), v.GetVersion())))
 	case UsedAfter(last, named.AsTime()):
 		all = append(all, "a caller who is missing from the record, last on "+plain.Date(last))
 	}

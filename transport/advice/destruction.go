@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -18,13 +19,15 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 		if !AwaitsOfficer(v.GetState(), v.GetDestroyAt() != nil) {
 			continue
 		}
-		target := fmt.Sprintf("%s --version %d", k.GetName(), v.GetVersion())
-		why, override := "a restore or a recovery removed its date", ""
+		target := suggest.Args("%s --version %d", k.GetName(), v.GetVersion())
+		why, override := "a restore or a recovery removed its date", suggest.Part(nil)
 		if v.GetDestructionHeldFor() != "" {
-			why, override = "it is in use (conclave key dependants "+target+")", " --override-in-use --reason WHY"
+			why = "it is in use (" + suggest.Command("conclave key dependants %s", target) + ")"
+			override = suggest.Args("--override-in-use --reason WHY")
 		}
-		all = append(all, fmt.Sprintf("the destruction of version %d waits, because %s; cancel it (conclave key cancel-destroy %s), "+
-			"or start a new waiting period (conclave key destroy %[3]s%s)", v.GetVersion(), why, target, override))
+		all = append(all, fmt.Sprintf("the destruction of version %d waits, because %s; cancel it (%s), or start a new "+
+			"waiting period (%s)", v.GetVersion(), why, suggest.Command("conclave key cancel-destroy %s", target),
+			suggest.Command("conclave key destroy %s %s", target, override)))
 	}
 	return all
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -67,16 +68,16 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		}
 	}
 	if k.GetIssues() == string(fsm.IssuesX509) {
-		kept = "verifiers accept an attacker's certificates until the parent CA revokes this CA's certificate, " +
-			"which this command does not do; conclave incident " + k.GetName() + " " +
-			"shows how.\nThis cluster immediately refuses all clients that chain to this CA and are admitted by a client-cert trust rule"
+		kept = "verifiers accept an attacker's certificates until the parent CA revokes this CA's certificate, which this " +
+			"command does not do; " + suggest.Command("conclave incident %s", k.GetName()) + " shows how.\nThis cluster " +
+			"immediately refuses all clients that chain to this CA and are admitted by a client-cert trust rule"
 	}
 	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
 		kept += ".\nCopies of it under other names are disabled too, and so are logins that depend on it"
 	}
-	next := "Create a new version with: conclave key rotate " + k.GetName()
+	next := "Create a new version with: " + suggest.Command("conclave key rotate %s", k.GetName())
 	if KindOf(k).Rotation < fsm.RotatesByHand {
-		next = "For the next steps, run: conclave incident " + k.GetName()
+		next = "For the next steps, run: " + suggest.Command("conclave incident %s", k.GetName())
 	}
 	return strings.TrimSpace(fmt.Sprintf("%d of %d versions of key %s will be disabled permanently (%s), and this cannot be undone: "+
 		"they can no longer be used for signing, encryption or key agreement;\n%s.\n%s\n%s",

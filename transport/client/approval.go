@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -78,7 +79,7 @@ func (c *Client) awaitApproval(ctx context.Context, id string) error {
 			return nil
 		case err == nil && r.GetState() != "waiting":
 			return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", id, r.GetState(), r.GetEndReason()), ": "),
-				map[string]string{kind.MetaTry: "conclave request show " + id})
+				map[string]string{kind.MetaTry: suggest.Command("conclave request show %s", id)})
 		case err != nil && ctx.Err() == nil && !slices.Contains(outages, kind.Of(err)):
 			return err
 		}
@@ -88,7 +89,7 @@ func (c *Client) awaitApproval(ctx context.Context, id string) error {
 		}
 	}
 	return kind.New(kind.NeedsApproval, "request "+id+" is not approved yet, and the wait has ended; it stays open, so the same bytes can be signed when it is",
-		map[string]string{kind.MetaRequest: id, kind.MetaTry: "conclave request wait " + id})
+		map[string]string{kind.MetaRequest: id, kind.MetaTry: suggest.Command("conclave request wait %s", id)})
 }
 
 // NewSession logs in with a provider's token, and returns the session's API token. jwt gets the hash of the session's secret, which never leaves this process.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // errNotANode: the server's certificate is not that of a node of the expected cluster.
@@ -72,9 +74,10 @@ func verifyNode(chain []*x509.Certificate, verify func([]*x509.Certificate) erro
 	id, err := parseIdentity(chain[0])
 	if refused := verify(chain); refused != nil {
 		if bytes.Equal(chain[0].RawIssuer, chain[0].RawSubject) && err == nil && id.role == "node" && (cluster == "" || id.cluster == cluster) {
-			return fmt.Errorf("%w: node %s has no certificate from the cluster's CA, so it is the witness, or not admitted yet; call another "+
-				"node, or have custodians admit it with: conclave ceremony roster --admit %s --identity FILE. If it was just restored or "+
-				"recovered, it only needs: conclave unseal", errNotANode, id.name, id.name)
+			return fmt.Errorf("%w: node %s has no certificate from the cluster's CA, so it is the witness, or not admitted yet; "+
+				"call another node, or have custodians admit it with: %s. If it was just restored or recovered, it only needs: "+
+				"conclave unseal", errNotANode, id.name,
+				suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(id.name)))
 		}
 		return fmt.Errorf("%w: %w", errNotANode, refused)
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -41,18 +42,20 @@ type roomView struct {
 
 // held is a ceremony, with nothing of its shares: not even the encrypted ones reach a template.
 type held struct {
-	ID, Purpose, Title, Command, Phase, Expected, By, Reason, Motive string
-	Started, Expires                                                 *timestamppb.Timestamp
-	Threshold                                                        uint32
-	Words                                                            []string // of the roster that is signed; empty: none is
-	Roster                                                           *vaultpb.Roster
-	Appointed                                                        *vaultpb.Certificate
-	Sole                                                             bool
-	Fingerprint                                                      string      // of the appointed key
-	Admitted                                                         [][2]string // names and fingerprints of new nodes
-	Seats                                                            []seat
-	Nodes                                                            []progress
-	Steps                                                            []*vaultpb.CeremonyStep
+	Command suggest.Part // the words after conclave ceremony
+
+	ID, Purpose, Title, Phase, Expected, By, Reason, Motive string
+	Started, Expires                                        *timestamppb.Timestamp
+	Threshold                                               uint32
+	Words                                                   []string // of the roster that is signed; empty: none is
+	Roster                                                  *vaultpb.Roster
+	Appointed                                               *vaultpb.Certificate
+	Sole                                                    bool
+	Fingerprint                                             string      // of the appointed key
+	Admitted                                                [][2]string // names and fingerprints of new nodes
+	Seats                                                   []seat
+	Nodes                                                   []progress
+	Steps                                                   []*vaultpb.CeremonyStep
 }
 
 // seat is a custodian, and what he has done. He is here if that is anything.
@@ -117,7 +120,9 @@ func ceremonyPage(v *visit) error {
 func (room roomView) heldOf(c *vaultpb.Ceremony) held {
 	purpose := fsm.Purpose(c.GetPurpose())
 	h := held{
-		ID: c.GetId(), Purpose: c.GetPurpose(), Title: cmp.Or(purposes[purpose].title, c.GetPurpose()), Command: purposes[purpose].command, Phase: c.GetPhase(), Expected: expected[fsm.Phase(c.GetPhase())],
+		ID: c.GetId(), Purpose: c.GetPurpose(), Title: cmp.Or(purposes[purpose].title, c.GetPurpose()),
+		Command: suggest.Words(strings.Fields(purposes[purpose].command)...),
+		Phase:   c.GetPhase(), Expected: expected[fsm.Phase(c.GetPhase())],
 		By: c.GetStartedBy(), Reason: c.GetReason(), Motive: c.GetMotive(), Started: c.GetStartedAt(), Expires: c.GetExpiresAt(), Steps: c.GetSteps(),
 		Threshold: cmp.Or(room.Roster.GetThreshold(), c.GetRoster().GetThreshold()),
 	}
@@ -130,8 +135,8 @@ func (room roomView) heldOf(c *vaultpb.Ceremony) held {
 	if a := c.GetAppointment(); a != nil {
 		key, _ := fsm.ParseFingerprint(a.GetRecord().GetKeySha256())
 		h.Appointed, h.Sole, h.Fingerprint = a.GetRecord(), a.GetSole(), key.Spoken(" ")
-		if h.Command += " --request FILE"; h.Sole {
-			h.Command += " --sole"
+		if h.Command = h.Command.With("--request FILE"); h.Sole {
+			h.Command = h.Command.With("--sole")
 		}
 	} else if purpose == fsm.PurposeRoster { // its custodians compare the fingerprints of new nodes, and no words
 		h.Roster = c.GetRoster()
@@ -169,19 +174,19 @@ var noZeros = strings.NewReplacer("h0m0s", "h", "m0s", "m")
 func (h *held) rosterChange(was, next fsm.Roster) {
 	for _, n := range next.Nodes {
 		if !slices.ContainsFunc(was.Nodes, func(had fsm.RosterNode) bool { return had.Fingerprint() == n.Fingerprint() }) {
-			h.Command += " --admit " + string(n.ID)
+			h.Command = h.Command.With("--admit %s", suggest.List(n.ID))
 			h.Admitted = append(h.Admitted, [2]string{string(n.ID), n.Fingerprint().Spoken(" ")})
 		}
 	}
 	for _, had := range was.Nodes {
 		if !slices.ContainsFunc(next.Nodes, func(n fsm.RosterNode) bool { return n.ID == had.ID }) {
-			h.Command += " --leave-out " + string(had.ID)
+			h.Command = h.Command.With("--leave-out %s", suggest.List(had.ID))
 		}
 	}
 	if within := next.RestartWithin(); within == 0 && was.RestartWithin() != 0 {
-		h.Command += " --restart-within never"
+		h.Command = h.Command.With("--restart-within never")
 	} else if within != was.RestartWithin() {
-		h.Command += " --restart-within " + noZeros.Replace(within.String())
+		h.Command = h.Command.With("--restart-within %s", noZeros.Replace(within.String()))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -103,9 +104,11 @@ func (v *visit) checkRotation(o *offer, k *vaultpb.Key) error {
 	case advice.KindOf(k).Rotation == fsm.RotatesNever:
 		o.Refused = advice.KindOf(k).WhyNotRotated()
 	case advice.KindOf(k).Rotation == fsm.RotatesByHolder:
-		o.Refused = "only its public key is here, so its holder rotates it: conclave key rotate " + k.GetName() + " --public-file FILE"
+		o.Refused = "only its public key is here, so its holder rotates it: " +
+			suggest.Command("conclave key rotate %s --public-file FILE", k.GetName())
 	case k.GetState() == "suspended":
-		o.Refused = "it is suspended, and a new version would put it into use again: conclave key rotate " + k.GetName() + " --suspended"
+		o.Refused = "it is suspended, and a new version would put it into use again: " +
+			suggest.Command("conclave key rotate %s --suspended", k.GetName())
 	case strings.HasPrefix(k.GetState(), "destroy"):
 		o.Refused = "it is " + k.GetState()
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -169,7 +170,8 @@ func (v *visit) recentUses(name string) (r recent) {
 	for q := (&vaultpb.ReplayUsesRequest{Key: name, Since: timestamppb.New(time.Now().Add(-lastDays))}); ; {
 		page, err := v.ReplayUses(v.ctx(), q)
 		if err != nil && v.ctx().Err() != nil {
-			r.Missing = append(r.Missing, "The usage logs take too long to read here: conclave usage list --key "+name)
+			r.Missing = append(r.Missing, "The usage logs take too long to read here: "+
+				suggest.Command("conclave usage list --key %s", name))
 		} else if err != nil {
 			r.Missing = append(r.Missing, message(err))
 		}
@@ -214,7 +216,7 @@ func (v *visit) timeline(k *vaultpb.Key) (all []moment, earlier string) {
 		case err != nil:
 			return plans(k), "Its past is not known here: " + kind.Received(err).Error()
 		case n == historyPages:
-			return plans(k), "Its past is too long for this page: conclave key history " + k.GetName()
+			return plans(k), "Its past is too long for this page: " + suggest.Command("conclave key history %s", k.GetName())
 		case page.GetArchived() != nil:
 			earlier = "Earlier events may be in the archives: conclave help archive"
 		}
@@ -224,7 +226,8 @@ func (v *visit) timeline(k *vaultpb.Key) (all []moment, earlier string) {
 		q.PageToken = page.GetNextPageToken()
 	}
 	if over := len(all) - shownEvents; over > 0 {
-		all, earlier = all[over:], fmt.Sprintf("%d events came before these: conclave key history %s", over, k.GetName())
+		all, earlier = all[over:], fmt.Sprintf("%d events came before these: %s", over,
+			suggest.Command("conclave key history %s", k.GetName()))
 	}
 	return append(all, plans(k)...), earlier
 }

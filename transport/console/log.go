@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -230,7 +231,8 @@ func proofPage(v *visit) error {
 		return err
 	}
 	if reply.GetNextPageToken() != "" {
-		return kind.New(kind.Limit, fmt.Sprintf("the key has more than %d events, which is too many for a page", maxProven), map[string]string{kind.MetaTry: "conclave log prove " + p.Key})
+		return kind.New(kind.Limit, fmt.Sprintf("the key has more than %d events, which is too many for a page", maxProven),
+			map[string]string{kind.MetaTry: suggest.Command("conclave log prove %s", p.Key)})
 	}
 	head, keys := p.verify(v, reply.GetCheckpoint(), reply.GetItems())
 	for i, e := range p.Entries {

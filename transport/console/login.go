@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/publicsuffix"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -134,7 +135,9 @@ func logout(v *visit) error {
 		if err != nil && kind.Of(err) != kind.Unauthenticated {
 			v.forget(sessionCookie)
 			v.session = session{}
-			return kind.New(kind.Of(err), "this browser has forgotten your session, but the cluster may not have ended it: "+kind.Received(err).Error(), map[string]string{kind.MetaTry: "conclave token revoke " + id})
+			return kind.New(kind.Of(err), "this browser has forgotten your session, but the cluster may not have ended it: "+
+				kind.Received(err).Error(),
+				map[string]string{kind.MetaTry: suggest.Command("conclave token revoke %s", id)})
 		}
 	}
 	v.forget(sessionCookie)

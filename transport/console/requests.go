@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice/approval"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -176,7 +177,8 @@ func decide(v *visit) error {
 	case v.local != nil:
 		err = kind.New(kind.InvalidArgument, "say that you have read it. Nothing was signed", nil)
 	default:
-		err = kind.New(kind.InvalidArgument, "a verdict is your signature, and a node does not have your key: conclave request approve "+r.GetId(), nil)
+		err = kind.New(kind.InvalidArgument, "a verdict is your signature, and a node does not have your key: "+
+			suggest.Command("conclave request approve %s", r.GetId()), nil)
 	}
 	if err != nil {
 		return v.showRequest(err)

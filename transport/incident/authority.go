@@ -7,10 +7,10 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"encoding/pem"
-	"fmt"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -20,7 +20,7 @@ import (
 // replaceAuthority notes what ends the trust in a CA, because verifiers do not see a key's state. It is left to a person, because it
 // stops every server below that CA.
 func (in *inquiry) replaceAuthority(ctx context.Context) {
-	name, parent, length := in.key.GetName(), " --parent PARENT", uint32(0)
+	name, parent, length := in.key.GetName(), suggest.Args("--parent PARENT"), uint32(0)
 	reply, err := in.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
 		in.missing("the authority", err)
@@ -39,31 +39,32 @@ func (in *inquiry) replaceAuthority(ctx context.Context) {
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
 		if err != nil || len(bytes.TrimSpace(above)) == 0 {
 			in.yours("distrust", "take the root "+had.GetSubject()+" out of every verifier, and replace the authorities below it")
-			parent = ""
+			parent = nil
 			continue
 		}
 		serial := own.SerialNumber.Text(16)
 		record := in.recordOf(ctx, serial, had.GetChain())
 		if own.NotAfter.Before(in.now) { // it needs no revocation, and the cluster may have forgotten who signed it
-			parent = " --parent " + cmp.Or(record.GetIssuer(), "PARENT")
+			parent = suggest.Args("--parent %s", cmp.Or(record.GetIssuer(), "PARENT"))
 			continue
 		}
 		if record == nil {
 			in.yours("revoke", "have "+own.Issuer.String()+" revoke the serial number "+hex.EncodeToString(own.SerialNumber.Bytes()))
-			parent = " --request FILE"
+			parent = suggest.Args("--request FILE")
 			continue
 		}
-		if parent = " --parent " + record.GetIssuer(); !fsm.Cause(record.GetCause()).Compromise() {
-			in.yours("revoke", "conclave ca revoke "+record.GetIssuer()+" "+serial+" --cause ca-compromise")
+		if parent = suggest.Args("--parent %s", record.GetIssuer()); !fsm.Cause(record.GetCause()).Compromise() {
+			in.yours("revoke", suggest.Command("conclave ca revoke %s %s --cause ca-compromise", record.GetIssuer(), serial))
 		}
 	}
-	in.yours("check", "conclave ca show "+name+"   # do what its warnings say: a version may have more certificates")
+	in.yours("check", suggest.Command("conclave ca show %s", name)+
+		"   # do what its warnings say: a version may have more certificates")
 	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
-	certify := "conclave ca create " + name + parent
+	certify := suggest.Args("conclave ca create %s %s", name, parent)
 	if length > 0 { // without it the authorities below could not be certified again
-		certify += fmt.Sprintf(" --path-length %d", length)
+		certify = certify.With("--path-length %d", length)
 	}
-	in.yours("certify", certify+" --subject CN=NAME")
+	in.yours("certify", certify.With("--subject CN=NAME").String())
 }
 
 // recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -21,17 +22,17 @@ const (
 func Suspend(key *vaultpb.Key) *vaultpb.IncidentStep {
 	inUse := anyVersion(key, func(s fsm.KeyState) bool { return s.Accepts(fsm.ActionSuspend) })
 	suspended := fsm.StateNamed(key.GetState()) == fsm.StateSuspended
-	return step("suspend", inUse && !suspended, "conclave key suspend "+key.GetName()+" --reason TEXT")
+	return step("suspend", inUse && !suspended, suggest.Command("conclave key suspend %s --reason TEXT", key.GetName()))
 }
 
 // Record is the second step: it marks every version as compromised, and refuses their signatures if that is asked for.
 func Record(key *vaultpb.Key, refuseSignatures bool) *vaultpb.IncidentStep {
 	unrecorded := anyVersion(key, func(s fsm.KeyState) bool { return s.After(fsm.ActionCompromise) == fsm.StateCompromised })
-	command := "conclave key revoke " + key.GetName() + " --reason key-compromise"
+	command := suggest.Args("conclave key revoke %s --reason key-compromise", key.GetName())
 	if refuseSignatures {
-		return step("record", unrecorded || len(stillVerifying(key)) > 0, command+" --refuse-signatures")
+		return step("record", unrecorded || len(stillVerifying(key)) > 0, command.With("--refuse-signatures").String())
 	}
-	return step("record", unrecorded, command)
+	return step("record", unrecorded, command.String())
 }
 
 // stillVerifying lists the compromised versions whose signatures are not refused.
@@ -49,7 +50,7 @@ func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
 	if advice.KindOf(key).Rotation < fsm.RotatesByHand || key.GetNoRotation() {
 		return nil
 	}
-	return step("rotate", true, "conclave key rotate "+key.GetName())
+	return step("rotate", true, suggest.Command("conclave key rotate %s", key.GetName()))
 }
 
 func containment(key *vaultpb.Key) []*vaultpb.IncidentStep {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -143,7 +144,8 @@ func (d dismissal) noteTokens(ctx context.Context) error {
 		}
 		d.reached[t.GetId()] = true
 		if !t.GetRevoked() && t.GetRenewableUntil().AsTime().After(d.now) {
-			d.note("token", fmt.Sprintf("a token of %s %s (conclave token revoke %s)", t.GetRole(), t.GetName(), t.GetId()), t.GetId())
+			d.note("token", fmt.Sprintf("a token of %s %s (%s)", t.GetRole(), t.GetName(),
+				suggest.Command("conclave token revoke %s", t.GetId())), t.GetId())
 		}
 	}
 	return err
@@ -177,7 +179,8 @@ func (d dismissal) noteGrants(ctx context.Context) error {
 		return cmp.Or(cmp.Compare(a.GetPath(), b.GetPath()), cmp.Compare(a.GetWho(), b.GetWho()))
 	})
 	for _, g := range made {
-		d.note("grant", fmt.Sprintf("a grant for %s on %s (conclave grant remove %s)", g.GetWho(), g.GetPath(), g.GetId()), g.GetId())
+		d.note("grant", fmt.Sprintf("a grant for %s on %s (%s)", g.GetWho(), g.GetPath(),
+			suggest.Command("conclave grant remove %s", g.GetId())), g.GetId())
 	}
 	return nil
 }
@@ -186,7 +189,8 @@ func (d dismissal) noteNodes(ctx context.Context) error {
 	nodes, err := d.cluster.ListNodes(ctx, &vaultpb.ListNodesRequest{})
 	for _, n := range nodes.GetItems() {
 		if d.reached[n.GetInvitedWith()] && !n.GetInRoster() {
-			d.note("node", fmt.Sprintf("node %s, which joined and reads the log (conclave node remove %[1]s)", n.GetId()), n.GetId())
+			d.note("node", fmt.Sprintf("node %s, which joined and reads the log (%s)", n.GetId(),
+				suggest.Command("conclave node remove %s", n.GetId())), n.GetId())
 		}
 	}
 	d.found.Index = nodes.GetIndex()

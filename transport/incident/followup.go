@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -49,7 +50,7 @@ func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 		case fsm.RemedyCA:
 			in.replaceAuthority(ctx)
 		default:
-			in.yours(remedy.Step, strings.ReplaceAll(remedy.Command, "KEY", key.GetName()))
+			in.yours(remedy.Step, suggest.Fill(remedy.Command, "KEY", key.GetName()))
 		}
 	}
 	if len(is.Remedies) == 0 {
@@ -64,12 +65,14 @@ func (in *inquiry) offerRefusal() {
 	if in.key.GetPublicOnly() || !ops.Has(fsm.OpVerify) && !ops.Has(fsm.OpVerifyMAC) {
 		return
 	}
-	const revoke = "conclave key revoke %s --version %s --reason key-compromise --refuse-signatures"
+	revoke := func(version string) string {
+		return suggest.Command("conclave key revoke %s --version %s --reason key-compromise --refuse-signatures", name, version)
+	}
 	switch versions := stillVerifying(in.key); {
 	case len(versions) == 1:
-		in.yours("refuse", fmt.Sprintf(revoke, name, versions[0]))
+		in.yours("refuse", revoke(versions[0]))
 	case len(versions) > 1:
-		in.yours("refuse", fmt.Sprintf(revoke, name, "N")+"   # for N = "+strings.Join(versions, ", "))
+		in.yours("refuse", revoke("N")+"   # for N = "+strings.Join(versions, ", "))
 	case !slices.ContainsFunc(in.key.GetVersions(), (*vaultpb.KeyVersion).GetSignaturesRefused):
 		in.yours("refuse", "add --refuse-signatures to the report, or the attacker's signatures verify here with a warning")
 	}
@@ -92,11 +95,11 @@ func (in *inquiry) noteRelying(ctx context.Context) {
 func (in *inquiry) noteProducts() {
 	switch name, algorithm := in.key.GetName(), hsm.Algorithm(in.key.GetAlgorithm()); {
 	case algorithm.Family() == hsm.FamilyCipher:
-		in.yours("rewrap", "conclave rewrap "+name+" --reason TEXT --in FILE --out FILE")
+		in.yours("rewrap", suggest.Command("conclave rewrap %s --reason TEXT --in FILE --out FILE", name))
 	case algorithm.Asymmetric():
-		in.yours("publish", "conclave key public "+name)
+		in.yours("publish", suggest.Command("conclave key public %s", name))
 	default:
-		in.yours("replace", "recompute every MAC that is still relied on: conclave mac "+name)
+		in.yours("replace", "recompute every MAC that is still relied on: "+suggest.Command("conclave mac %s", name))
 	}
 }
 
@@ -150,10 +153,10 @@ func (in *inquiry) noteHolders(ctx context.Context, keys map[string]bool) {
 	in.missing("the list of certificates", err)
 	noted := map[string]bool{}
 	for _, c := range all {
-		if holder := "--role " + c.GetRole() + " --name " + c.GetName(); keys[c.GetKeySha256()] && !noted[holder] {
-			noted[holder] = true
-			in.yours("shut out", "conclave client-cert revoke "+holder+" --reason TEXT   # the attacker may have renewed its certificate, or "+
-				"made tokens")
+		revoke := suggest.Command("conclave client-cert revoke --role %s --name %s --reason TEXT", c.GetRole(), c.GetName())
+		if keys[c.GetKeySha256()] && !noted[revoke] {
+			noted[revoke] = true
+			in.yours("shut out", revoke+"   # the attacker may have renewed its certificate, or made tokens")
 		}
 	}
 }
@@ -177,7 +180,7 @@ func (in *inquiry) noteSessions(ctx context.Context, keys map[string]bool) {
 			names = append(names[:maxImpersonated], fmt.Sprintf("and %d more", more))
 		}
 		if in.key.GetPublicOnly() {
-			in.yours("shut out", "conclave provider remove "+provider+"   # until it has withdrawn this key")
+			in.yours("shut out", suggest.Command("conclave provider remove %s", provider)+"   # until it has withdrawn this key")
 		} else {
 			in.yours("admit", "have the provider "+provider+" sign with a new key: once the theft is recorded, this one logs nobody in")
 		}
@@ -188,7 +191,7 @@ func (in *inquiry) noteSessions(ctx context.Context, keys map[string]bool) {
 
 func (in *inquiry) noteRule(name string) {
 	if in.key.GetPublicOnly() { // anybody can report a public key, so that shuts nobody out
-		in.yours("shut out", "conclave client-cert distrust "+name+
+		in.yours("shut out", suggest.Command("conclave client-cert distrust %s", name)+
 			"   # stops honest clients too; or give the rule a --ca that is not above the stolen key")
 	} else {
 		in.yours("admit", "give the clients of the rule "+name+" other certificates: once the theft is recorded, it refuses all below this key")
@@ -196,5 +199,5 @@ func (in *inquiry) noteRule(name string) {
 }
 
 func (in *inquiry) noteProvider(name string) {
-	in.yours("shut out", "conclave provider remove "+name+"   # or give it another --ca")
+	in.yours("shut out", suggest.Command("conclave provider remove %s", name)+"   # or give it another --ca")
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -163,7 +164,7 @@ func (c *catalog) keys(ctx context.Context) (keys []*vaultpb.Key, troubles []err
 			troubles = append(troubles, kind.New(kind.Unsupported, fmt.Sprintf("%s is a key for %s; the token has keys for %s", name, k.GetAlgorithm(), strings.Join(algorithms, ", ")), nil))
 		case len(offered(k)) == 0:
 			troubles = append(troubles, kind.New(kind.KeyState, name+" has no active version with a private half",
-				map[string]string{kind.MetaTry: "conclave key show " + name}))
+				map[string]string{kind.MetaTry: suggest.Command("conclave key show %s", name)}))
 		default:
 			if err := add(k); err != nil {
 				return nil, nil, err

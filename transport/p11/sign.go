@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -178,7 +179,8 @@ func (a *application) ask(ctx context.Context, op *signing, o order) ([]byte, er
 	if kind.Of(err) == kind.NeedsApproval {
 		return nil, fmt.Errorf("%w; --wait-for-approval says how long the token waits", err)
 	} else if kind.Of(err) == kind.Denied {
-		return nil, fmt.Errorf("%w; with the token's credential, `conclave why sign %s` says what is missing", err, op.key.name)
+		return nil, fmt.Errorf("%w; with the token's credential, `%s` says what is missing", err,
+			suggest.Command("conclave why sign %s", op.key.name))
 	} else if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -301,7 +302,9 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 	if deleted(k) {
 		text := fmt.Sprintf("key %s was deleted and is %s, and names are never reused: choose another name", k.GetName(), k.GetState())
 		if fsm.StateNamed(k.GetState()) == fsm.StateDestroyScheduled {
-			text += fmt.Sprintf(", or bring it back with conclave key cancel-destroy %s and conclave key resume %[1]s", k.GetName())
+			text += fmt.Sprintf(", or bring it back with %s and %s",
+				suggest.Command("conclave key cancel-destroy %s", k.GetName()),
+				suggest.Command("conclave key resume %s", k.GetName()))
 		}
 		return nil, kind.New(kind.AlreadyExists, text, nil)
 	}
@@ -425,7 +428,8 @@ func (r catalog) deleteKey(ctx context.Context) (any, error) {
 	case !may.GetAllowed():
 		return nil, kind.New(kind.Denied, "deleting a key requires the actions key.suspend and key.destroy", nil)
 	case len(may.GetNeeds()) > 0:
-		return nil, kind.New(kind.Denied, "destroying this key needs "+strings.Join(may.GetNeeds(), "; "), map[string]string{kind.MetaTry: "conclave key destroy " + r.key()})
+		return nil, kind.New(kind.Denied, "destroying this key needs "+strings.Join(may.GetNeeds(), "; "),
+			map[string]string{kind.MetaTry: suggest.Command("conclave key destroy %s", r.key())})
 	}
 	if err := r.refuseInUse(ctx, 0); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -261,7 +262,8 @@ func (r authority) readTemplate(ctx context.Context, local bool) (_ *vaultpb.Tem
 			return t, reply.GetIssuer().GetIssues(), nil
 		}
 	}
-	text := fmt.Sprintf("unknown role: %s has no template %.64q; see conclave ca show %[1]s", r.name, r.role())
+	text := fmt.Sprintf("unknown role: %s has no template %.64q; see %s", r.name, r.role(),
+		suggest.Command("conclave ca show %s", r.name))
 	return nil, "", kind.New(kind.NotFound, text, nil)
 }
 
