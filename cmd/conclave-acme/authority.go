@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -62,7 +63,8 @@ func findAuthority(ctx context.Context, c *client.Client, s settings, log *slog.
 			return &remote{client: c, name: s.authority, template: t, root: parsed, log: log, commonName: s.commonName}, err
 		}
 	}
-	return nil, fmt.Errorf("%s has no template %q; see: conclave ca show %[1]s", s.authority, s.template)
+	return nil, fmt.Errorf("%s has no template %q; see: %s", s.authority, s.template,
+		suggest.Command("conclave ca show %s", s.authority))
 }
 
 // issue returns a certificate and those above it, but for the root.

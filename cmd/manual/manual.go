@@ -176,6 +176,7 @@ func shellWords(text string) (words []string) {
 	word := ""
 	for _, r := range text {
 		switch {
+		case quote == 0 && r == '\'' && strings.HasSuffix(word, `\`): // an escaped quote opens nothing
 		case r == ' ' && quote == 0:
 			if word != "" {
 				words = append(words, word)

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // conventions are what users of an operating system expect of a program. They are data, so that every system's are tested on Linux.
@@ -49,29 +51,9 @@ func EndsInSeparator(path string) bool { return path != "" && os.IsPathSeparator
 // export returns the shell's command that sets an environment variable.
 func (c conventions) export(name, value string) string {
 	if c.powerShell {
-		return "$env:" + name + "=" + c.quote(value)
+		return "$env:" + name + "=" + suggest.PowerShell.Quote(value)
 	}
-	return "export " + name + "=" + c.quote(value)
-}
-
-func (c conventions) quote(value string) string {
-	if c.powerShell { // it ends a string at typographic quotes too
-		return "'" + strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛").Replace(value) + "'"
-	}
-	return "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
-
-// ShellLine returns a command as the user would type it into this system's shell.
-func ShellLine(words []string) string {
-	line := make([]string, len(words))
-	for i, word := range words {
-		if line[i] = word; !plainWord.MatchString(word) {
-			line[i] = here.quote(word)
-		}
-	}
-	return strings.Join(line, " ")
+	return "export " + name + "=" + suggest.POSIX.Quote(value)
 }
 
 // hint translates a hint that begins with "export NAME=VALUE …", whose values are placeholders without spaces.

@@ -1,6 +1,9 @@
 package cli
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestEachSystemHasItsDirectories(t *testing.T) {
 	env := map[string]string{"HOME": "/home", "APPDATA": "/roaming", "LOCALAPPDATA": "/local"}
@@ -32,5 +35,16 @@ func TestHintsAreForTheSystemsShell(t *testing.T) {
 		if c[0] != c[1] {
 			t.Errorf("got %s, want %s", c[0], c[1])
 		}
+	}
+}
+
+func TestWrappingBreaksNoCommand(t *testing.T) {
+	const command = `conclave deny 'sso/O'\''Neil, Kim' user shop/k.1 --reason 'a. b'`
+	want := "stop the caller\nwith:\n" + command + ";\nthen read the usage\nlog"
+	if got := wrappedAroundCommands("stop the caller with: "+command+"; then read the usage log", 20); got != want {
+		t.Errorf("got:\n%s", got)
+	}
+	if got := wrappedAroundCommands("  "+command, 20); !strings.Contains(got, `'sso/O'\''Neil, Kim' \`) {
+		t.Errorf("on a line of its own:\n%s", got)
 	}
 }

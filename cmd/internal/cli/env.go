@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -421,7 +422,22 @@ func Fit(w io.Writer, text string) string {
 	if !IsTerminal(Unfiltered(w)) {
 		return text
 	}
-	return strings.TrimSuffix(wrapped(text, columns(w)), "\n")
+	return wrappedAroundCommands(text, columns(w))
+}
+
+// suggested matches an indented command, or one in a sentence up to the first unquoted punctuation mark that ends a word.
+var suggested = regexp.MustCompile(`(?m)^ +conclave .*|\bconclave( +(\$?('[^'\n]*'|\\')+|\S*[^\s.,;:)]))+`)
+
+// wrappedAroundCommands never breaks a command, because a shell would run each of its lines by itself.
+func wrappedAroundCommands(text string, wide int) string {
+	const joiner = "\x00"
+	text = suggested.ReplaceAllStringFunc(text, func(command string) string {
+		if command[0] == ' ' { // hanging continues it with backslashes
+			return command
+		}
+		return strings.ReplaceAll(command, " ", joiner)
+	})
+	return strings.ReplaceAll(strings.TrimSuffix(wrapped(text, wide), "\n"), joiner, " ")
 }
 
 // Rows is how many a text takes on a terminal of 80 columns.

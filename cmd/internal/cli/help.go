@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/manual"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // groups are the headings of "conclave help commands". A command that is in none comes last.
@@ -96,7 +97,7 @@ func howTo(c *cobra.Command, wide int) string {
 	}
 	b.WriteString("\n")
 	if c.Parent() == c.Root() && slices.ContainsFunc(manual.Topics(), func(p manual.Page) bool { return p.Topic == c.Name() }) {
-		fmt.Fprintf(&b, "In the manual: conclave help %s\n", c.Name())
+		fmt.Fprintf(&b, "In the manual: %s\n", suggest.Command("conclave help %s", c.Name()))
 	}
 	b.WriteString("Flags of every command, such as -o json and --timeout: conclave help options\n")
 	return b.String()

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -312,7 +313,7 @@ func (e *Env) named(cmd *cobra.Command, try string) string {
 	if fsm.ValidKeyName(name) != nil { // no name of anything: as an argument of a shell it could be anything
 		return try
 	}
-	return strings.ReplaceAll(try, " NAME", " "+name)
+	return suggest.Fill(try, "NAME", name)
 }
 
 // OneLine joins the lines of a text, and makes them safe for a terminal.
@@ -325,12 +326,13 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 		return try
 	}
 	if id := metadata[kind.MetaRequest]; id != "" {
-		return fmt.Sprintf("ask an approver to run: conclave request approve %s; then repeat your command, or run: conclave request wait %[1]s",
-			id)
+		return fmt.Sprintf("ask an approver to run: %s; then repeat your command, or run: %s",
+			suggest.Command("conclave request approve %s", id), suggest.Command("conclave request wait %s", id))
 	}
 	sealed := kind.Of(err) == kind.Sealed // nothing was done, and no repetition helps before custodians came
 	if id := metadata[client.MetaRequestID]; id != "" && !sealed {
-		return fmt.Sprintf("the same command with --request-id %s: it waits for the first attempt, and applies nothing twice", id)
+		return "the same command with " + suggest.Command("--request-id %s", id) +
+			": it waits for the first attempt, and applies nothing twice"
 	}
 	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
 		return cmd.CommandPath() + " --help"

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
@@ -122,7 +123,7 @@ func (l tableListing) add(page []any) error { return l.e.WriteText(l.table.Add(o
 
 func (l tableListing) end(rest Object) error {
 	if token := rest.Get("next_page_token"); token != "" {
-		l.e.Say("there is more: --page-token %s", token)
+		l.e.Say("there is more: %s", suggest.Command("--page-token %s", token))
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // selection is what a context contributes to one command, below the flags and the environment.
@@ -104,7 +106,7 @@ func (e *Env) MaySendToken(flag string) error {
 	}
 	try := "unset CONCLAVE_TOKEN CONCLAVE_TOKEN_FILE, or set CONCLAVE_ADDR and CONCLAVE_CACERT for the token's cluster"
 	if flag != "" {
-		try = "add --context " + e.selected.name + ", if the token is for that cluster"
+		try = "add " + suggest.Command("--context %s", e.selected.name) + ", if the token is for that cluster"
 	}
 	return BadArgument("the token is not part of context "+e.selected.name+" and may belong to another cluster, so it was not sent", try)
 }

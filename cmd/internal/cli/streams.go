@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -123,7 +124,7 @@ func SpareInput(e *Env, in, out, result, ending string) error {
 	case out == "" || out == StandardStream:
 		return BadArgument("the "+result+" would be appended to the input file", "--out FILE"+ending)
 	}
-	return BadArgument("the "+result+" would replace the input file", "--out "+out+ending)
+	return BadArgument("the "+result+" would replace the input file", suggest.Command("--out %s", out+ending))
 }
 
 // Create is stream for what must not take another file's place.
@@ -145,7 +146,7 @@ func NotWritten(path string, err error) error {
 	case errors.Is(err, fs.ErrExist):
 		return BadArgument(path+" exists already and is not overwritten", "another --out, or move the file away")
 	case errors.Is(err, wholefile.ErrDirectory):
-		return BadArgument(path+" is a directory, not a file", "--out "+filepath.Join(path, "FILE"))
+		return BadArgument(path+" is a directory, not a file", suggest.Command("--out %s", filepath.Join(path, "FILE")))
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/manual"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 const introduction = `Conclave is a distributed key vault. It manages cryptographic keys from creation
@@ -195,7 +196,7 @@ func (e *Env) topicCommand(name string, t topic) *cobra.Command {
 			if len(args) == 0 {
 				return nil
 			}
-			meant := append(suggestCommands(c.Root(), t, args[0]), "conclave help "+t.names[0])
+			meant := append(suggestCommands(c.Root(), t, args[0]), suggest.Command("conclave help %s", t.names[0]))
 			return BadArgument(fmt.Sprintf("%q is a help topic, not a command, and takes no arguments", name),
 				strings.Join(meant, ", "))
 		},
@@ -237,7 +238,7 @@ const maxSuggestions = 4
 func suggestTopics(root *cobra.Command, all []topic, word string) string {
 	var meant []string
 	add := func(name string) {
-		if try := "conclave help " + name; len(meant) < maxSuggestions && !slices.Contains(meant, try) {
+		if try := suggest.Command("conclave help %s", name); len(meant) < maxSuggestions && !slices.Contains(meant, try) {
 			meant = append(meant, try)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -49,7 +50,8 @@ func (c Change) of(r fsm.Roster) (all []fsm.Custodian, threshold uint32, err err
 	}
 	for _, card := range c.Add {
 		if slices.ContainsFunc(all, func(who fsm.Custodian) bool { return who.Name == card.Name }) {
-			return nil, 0, badUsage("%s is a custodian already; to give the same person a new identity file, add: --remove %[1]s", card.Name)
+			return nil, 0, badUsage("%s is a custodian already; to give the same person a new identity file, add: %s", card.Name,
+				suggest.Command("--remove %s", suggest.List(card.Name)))
 		}
 		all = append(all, card)
 	}
@@ -218,8 +220,8 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 	case f.o.Ceremony != "":
 		return nil, fmt.Errorf("%w: no open ceremony has an id that begins with %q; see conclave ceremony list --identity FILE", ErrCeremony, f.o.Ceremony)
 	}
-	return nil, fmt.Errorf("%w: none is open. A custodian can start one with: conclave ceremony %s --reason TEXT --identity FILE",
-		ErrCeremony, f.change.purpose())
+	return nil, fmt.Errorf("%w: none is open. A custodian can start one with: %s", ErrCeremony,
+		suggest.Command("conclave ceremony %s --reason TEXT --identity FILE", f.change.purpose()))
 }
 
 // likeliest narrows open ceremonies to those that a holder has agreed to already, and else to those that have the card of a newcomer among them.
@@ -248,7 +250,8 @@ func (f *changeFlow) withdraw(ctx context.Context, why error) {
 		return
 	}
 	if _, err := f.api.AbortCeremony(ctx, &vaultpb.AbortCeremonyRequest{RequestId: newRequestID(), Ceremony: string(f.first.ID), Reason: "who began it said no"}); err != nil {
-		f.say.sayf("the ceremony is still open; abort it with: conclave ceremony abort %s --reason TEXT --identity FILE", f.first.ID)
+		f.say.sayf("the ceremony is still open; abort it with: %s",
+			suggest.Command("conclave ceremony abort %s --reason TEXT --identity FILE", f.first.ID))
 		return
 	}
 	f.say.sayf("the ceremony that you started was aborted")
@@ -287,8 +290,8 @@ func (f *changeFlow) follows() error {
 	case c.Purpose != f.change.purpose() || c.ID == "" || fsm.RosterHash(meant) != fsm.RosterHash(c.Roster):
 		return fmt.Errorf("%w: the roster of ceremony %s does not follow version %d with the same nodes", ErrShown, c.ID, s.current().Version)
 	case c.Phase == fsm.PhaseShares && !slices.ContainsFunc(s.recipients(), func(n fsm.RosterNode) bool { return n.ID == c.Dealer }):
-		return fmt.Errorf("%w: the dealing node %s is down or was removed. The custodian who started the ceremony must abort it (conclave "+
-			"ceremony abort %s) and start another", ErrCeremony, c.Dealer, c.ID)
+		return fmt.Errorf("%w: the dealing node %s is down or was removed. The custodian who started the ceremony must abort "+
+			"it (%s) and start another", ErrCeremony, c.Dealer, suggest.Command("conclave ceremony abort %s", c.ID))
 	}
 	return nil
 }

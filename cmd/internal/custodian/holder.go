@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -90,7 +91,8 @@ func OpenHolder(path string, passphrase func() ([]byte, error)) (*Holder, error)
 			if c, other := ReadCard(path); other == nil {
 				err = badUsage("%s is the public card of %s; give your secret identity file, which was made together with it", path, c.Name)
 			} else if _, other := ReadInvitation(path); other == nil {
-				err = badUsage("%s is an invitation. Pass your identity file instead, or create one: conclave custodian accept %[1]s", path)
+				err = badUsage("%s is an invitation. Pass your identity file instead, or create one: %s", path,
+					suggest.Command("conclave custodian accept %s", path))
 			} else if !isIdentity(path) {
 				err = badUsage("%s is not a custodian's identity file: use the file that \"conclave custodian accept\" or \"new\" created", path)
 			}

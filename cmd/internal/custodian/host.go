@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -91,9 +92,10 @@ func (h *hosting) invite(ctx context.Context, names []string) error {
 		h.guests = append(h.guests, g)
 	}
 	if v.Purpose == fsm.PurposeGenesis {
-		h.say.lines(fmt.Sprintf("Step 1 of 3: send each custodian their own file: %s. They must be able to reach %s. Each of them runs:\n\n"+
-			"  conclave custodian join NAME%s\n\nLeave this command running. If it stops, run it again in this folder.",
-			list(each(h.guests, func(g *guest) string { return g.base + InviteEnding })), list(h.guests[0].invitation.Addresses), InviteEnding))
+		h.say.lines(fmt.Sprintf("Step 1 of 3: send each custodian their own file: %s. They must be able to reach %s. Each of "+
+			"them runs:\n\n  %s\n\nLeave this command running. If it stops, run it again in this folder.",
+			list(each(h.guests, func(g *guest) string { return g.base + InviteEnding })), list(h.guests[0].invitation.Addresses),
+			suggest.Command("conclave custodian join NAME%s", InviteEnding)))
 	}
 	return nil
 }
@@ -137,11 +139,11 @@ func (h *hosting) resume(c fsm.Ceremony) error {
 	case same:
 		return nil
 	case c.Phase == fsm.PhaseDone:
-		return fmt.Errorf("%w: the master key was generated with other cards or another threshold; see: conclave ceremony status %s",
-			ErrCeremony, c.ID)
+		return fmt.Errorf("%w: the master key was generated with other cards or another threshold; see: %s", ErrCeremony,
+			suggest.Command("conclave ceremony status %s", c.ID))
 	}
-	return fmt.Errorf("%w: a ceremony with other cards or another threshold is open. Repeat the command that opened it, in its folder, "+
-		"or abort it: conclave ceremony abort %s --reason TEXT", ErrCeremony, c.ID)
+	return fmt.Errorf("%w: a ceremony with other cards or another threshold is open. Repeat the command that opened it, in "+
+		"its folder, or abort it: %s", ErrCeremony, suggest.Command("conclave ceremony abort %s --reason TEXT", c.ID))
 }
 
 // watch follows the ceremony until it is done.
@@ -163,7 +165,8 @@ func (h *hosting) watch(ctx context.Context, first fsm.Ceremony) (held *vaultpb.
 			return "", err
 		}
 		if _, err := collectCards(ctx, h.talk, h.guests); err != nil { // the rightful owner of an invitation may come second
-			return "", fmt.Errorf("%w. First tell the custodians to say no, and run: conclave ceremony abort %s --reason TEXT", err, c.ID)
+			return "", fmt.Errorf("%w. First tell the custodians to say no, and run: %s", err,
+				suggest.Command("conclave ceremony abort %s --reason TEXT", c.ID))
 		}
 		return cmp.Or(g.missing(c), "node "+string(c.Dealer)), nil
 	})

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -59,9 +60,9 @@ func (p *participant) holds(c fsm.Ceremony) error {
 		return fmt.Errorf("%w: the ceremony is over, but the share is in another copy of the identity file, not in %s. Find that copy; if "+
 			"it is lost, the others can replace the share: conclave help custodians", ceremony.ErrNoShare, p.path)
 	}
-	return fmt.Errorf("%w: the share is stored and acknowledged, but in another copy of the identity file, not in %s. Use that copy. "+
-		"If it is lost, so is the share: have %s abort the ceremony now: conclave ceremony abort %s --reason TEXT",
-		ErrCeremony, p.path, opener(c), c.ID)
+	return fmt.Errorf("%w: the share is stored and acknowledged, but in another copy of the identity file, not in %s. Use "+
+		"that copy. If it is lost, so is the share: have %s abort the ceremony now: %s", ErrCeremony, p.path, opener(c),
+		suggest.Command("conclave ceremony abort %s --reason TEXT", c.ID))
 }
 
 func (g *dealing) commit(ctx context.Context, c fsm.Ceremony, p *participant) error {
@@ -143,8 +144,8 @@ func (g *dealing) acknowledge(ctx context.Context, c fsm.Ceremony, p *participan
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the share is not acknowledged. Have %s abort the ceremony: conclave ceremony abort %s --reason TEXT",
-			err, opener(c), c.ID)
+		return fmt.Errorf("%w; the share is not acknowledged. Have %s abort the ceremony: %s", err, opener(c),
+			suggest.Command("conclave ceremony abort %s --reason TEXT", c.ID))
 	}
 	in := &vaultpb.AcknowledgeShareRequest{
 		RequestId: p.acknowledgeRequest, Ceremony: string(c.ID), Custodian: string(p.Name()),

@@ -334,8 +334,8 @@ func (s standing) outsiders() []NodeReport {
 			why = "it was removed and joined again, with keys that differ from those in"
 		}
 		all = append(all, NodeReport{Node: string(n.ID),
-			Reason: fmt.Sprintf("%s roster version %d, so it gets no share; add it with: conclave ceremony roster --admit %s --identity FILE",
-				why, s.current().Version, n.ID)})
+			Reason: fmt.Sprintf("%s roster version %d, so it gets no share; add it with: %s", why, s.current().Version,
+				suggest.Command("conclave ceremony roster --admit %s --identity FILE", suggest.List(n.ID)))})
 	}
 	return all
 }

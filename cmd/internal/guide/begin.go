@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -162,7 +163,7 @@ func (g *Guide) outdated(why error) error {
 	return fmt.Errorf("cannot resume with %s: %w. To start again with a new request, give --guide a new directory", g.path(requestFile), why)
 }
 
-const custodiansCommand = "  conclave ceremony recover " + requestFile + " --identity FILE"
+var custodiansCommand = "  " + suggest.Command("conclave ceremony recover %s --identity FILE", requestFile)
 
 // words says what the custodians must hear, and from whom.
 func (g *Guide) words() string {

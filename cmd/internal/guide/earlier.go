@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -41,7 +42,8 @@ func (g *Guide) readRequest(ctx context.Context) error {
 	finished := err == nil
 	differs := r.Node().ID != g.cfg.Member().ID || !recovery.HasReason(r.Begin, g.options.Reason) ||
 		r.Begin.Complete != g.options.Complete
-	made := fmt.Errorf("it was made on node %s with --reason %q --complete=%t", r.Node().ID, r.Begin.Reason, r.Begin.Complete)
+	made := fmt.Errorf("it was made on node %s with %s", r.Node().ID,
+		suggest.Command("--reason %s --complete=%t", r.Begin.Reason, r.Begin.Complete))
 	switch {
 	case finished && running:
 		return kind.New(kind.AlreadyExists, fmt.Sprintf("the recovery in %s finished at %s, and its node is running; for another one, stop "+

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -170,7 +171,7 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 		runbook = "all-is-lost"
 		g.say("  - Read which restrictions were applied again, and which keys are lost, in " + g.path(logFile))
 	}
-	g.say("  - Work through the checks in: conclave help " + runbook)
+	g.say("  - Work through the checks in: " + suggest.Command("conclave help %s", runbook))
 	if report.Held {
 		g.say("  - Repeat the revocations that were lost, then release the held keys: conclave key release")
 	}

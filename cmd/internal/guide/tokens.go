@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -27,7 +28,7 @@ func (g *Guide) tokenFile(node fsm.NodeID) string { return g.path(string(node) +
 
 // offerToken keeps a valid join token for a node in the directory, and returns a line that says where to get one.
 func (g *Guide) offerToken(ctx context.Context, node fsm.NodeID) string {
-	byHand := fmt.Sprintf("%s: an administrator runs: conclave node token %[1]s", node)
+	byHand := fmt.Sprintf("%s: an administrator runs: %s", node, suggest.Command("conclave node token %s", node))
 	if g.admin == nil || !g.admin.local {
 		return byHand
 	}

@@ -88,9 +88,9 @@ func (n *node) succeeded(proof []byte) error {
 			return nil
 		}
 	} else if n.lived().After(s.Asked()) {
-		n.alarm("epoch %d began on node %s (%s), and this cluster was in use after custodians had been asked for that. Stop the server of "+
-			"node %s, and remove it here: conclave node remove %s --stolen. If it is the one that should continue, stop all "+
-			"servers of this one", s.Begin.Epoch, other, s.Begin.Reason, other, other)
+		n.alarm("epoch %d began on node %s (%s), and this cluster was in use after custodians had been asked for that. Stop "+
+			"the server of node %s, and remove it here: %s. If it is the one that should continue, stop all servers of this one",
+			s.Begin.Epoch, other, s.Begin.Reason, other, suggest.Command("conclave node remove %s --stolen", other))
 		return nil
 	}
 	why := fmt.Sprintf("node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. "+

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -64,9 +65,9 @@ func (p *Plan) planAuthorities(context.Context) error {
 // returningCommand trusts a name again that was removed. A file cannot say that the issuer is still the same one.
 func returningCommand(of, name string) string {
 	if of == ofProvider {
-		return "conclave provider add " + name + " --returning"
+		return suggest.Command("conclave provider add %s --returning", name)
 	}
-	return "conclave client-cert trust " + name + " --returning"
+	return suggest.Command("conclave client-cert trust %s --returning", name)
 }
 
 // trust treats any change as one that may widen, because the people whom two rules admit cannot be compared.

@@ -269,7 +269,7 @@ func (p *Plan) checkMove(ctx context.Context, s *step) (*vaultpb.CheckClassReply
 }
 
 func (s *step) seeMove() string {
-	return fmt.Sprintf(": see conclave key set-class %s %s --dry-run", s.Name, *s.want.Class)
+	return ": see " + suggest.Command("conclave key set-class %s %s --dry-run", s.Name, *s.want.Class)
 }
 
 func (s *step) errByHand() error {

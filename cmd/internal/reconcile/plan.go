@@ -85,7 +85,7 @@ func (p *Plan) extraDenial(of, name, field, what, id string, write func(context.
 	if p.lifts(id) {
 		return p.add(of, name, remove, widens, write).note(field, "lift "+what)
 	}
-	return p.kept(of, name, field, what, "--lift "+id)
+	return p.kept(of, name, field, what, suggest.Command("--lift %s", id))
 }
 
 func (p *Plan) lifts(id string) bool {

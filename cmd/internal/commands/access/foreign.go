@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -106,7 +107,7 @@ func overlapping(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthori
 	if len(rules) == 0 {
 		return ""
 	}
-	back := "conclave client-cert distrust " + next.GetName()
+	back := suggest.Command("conclave client-cert distrust %s", next.GetName())
 	if was >= 0 {
 		back = "this command with the previous rule, --match '" + there[was].GetMatch() + "'"
 	}
@@ -131,9 +132,9 @@ func renamed(there []*vaultpb.ForeignAuthority, next *vaultpb.ForeignAuthority) 
 	if len(denied) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("These clients are denied under the names that the previous rule gives them: %s. If the new rule gives them "+
-		"other names, deny those too: conclave client-cert deny %s --identity NAME",
-		strings.Join(denied, ", "), next.GetName())
+	return fmt.Sprintf("These clients are denied under the names that the previous rule gives them: %s. If the new rule "+
+		"gives them other names, deny those too: %s", strings.Join(denied, ", "),
+		suggest.Command("conclave client-cert deny %s --identity NAME", next.GetName()))
 }
 
 func readCertificates(path string) (pki.Trusted, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -61,7 +62,8 @@ func convertLabel(ctx context.Context, e *cli.Env, c *client.Client, name, reaso
 	change := &vaultpb.ChangeGrantsRequest{Reason: cmp.Or(reason, "converted from the label users")}
 	for _, user := range slices.Compact(slices.Sorted(slices.Values(cli.UsersOf(k)))) {
 		if why := orphans[user]; why != "" {
-			e.Say("warning: %s; remove the name with: conclave key update %s --remove-user %s", why, name, fsm.Quoted(user))
+			e.Say("warning: %s; remove the name with: %s", why,
+				suggest.Command("conclave key update %s --remove-user %s", name, suggest.List(user)))
 			kept = append(kept, user)
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice/approval"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -216,10 +217,11 @@ func signs(r *vaultpb.ChangeRequest, digest string) error {
 	command, _ := fsm.DecodeCommand(r.GetCommand())
 	switch use, _ := command.(fsm.UseKey); {
 	case use.Operation != fsm.OpSign:
-		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is not for a signature; nothing was approved", r.GetId()), map[string]string{kind.MetaTry: "conclave request show " + r.GetId()})
+		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is not for a signature; nothing was approved", r.GetId()),
+			map[string]string{kind.MetaTry: suggest.Command("conclave request show %s", r.GetId())})
 	case !bytes.Equal(want, use.Digest) && !bytes.Equal(want, use.SHA256):
 		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is for the digest %x%x, and yours is %x: the file, the time or the program differs; nothing was approved", r.GetId(), use.Digest, use.SHA256, want),
-			map[string]string{kind.MetaTry: "conclave request reject " + r.GetId()})
+			map[string]string{kind.MetaTry: suggest.Command("conclave request reject %s", r.GetId())})
 	}
 	return nil
 }
@@ -266,7 +268,8 @@ func awaitVerdict(ctx context.Context, e *cli.Env, c *client.Client, id string) 
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return nil, kind.New(kind.NeedsApproval, "request "+id+" still waits", map[string]string{kind.MetaTry: "conclave request wait " + id})
+			return nil, kind.New(kind.NeedsApproval, "request "+id+" still waits",
+				map[string]string{kind.MetaTry: suggest.Command("conclave request wait %s", id)})
 		}
 	}
 }

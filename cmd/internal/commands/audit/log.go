@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -220,7 +221,8 @@ func checkActions(wanted []string) error {
 		if d := fsm.Action(w).Deed(); d.Uses() {
 			return cli.BadArgument(w+" is a use of a key, and is not recorded in the lifecycle log", "conclave usage list")
 		} else if d.Has(fsm.Recorded) {
-			return cli.BadArgument(w+" only reads, and is not recorded in the lifecycle log", "conclave usage list --action "+w)
+			return cli.BadArgument(w+" only reads, and is not recorded in the lifecycle log",
+				suggest.Command("conclave usage list --action %s", suggest.List(w)))
 		} else if d.Action != "" {
 			return cli.BadArgument(w+" only reads, and is not logged", "")
 		}
@@ -228,7 +230,7 @@ func checkActions(wanted []string) error {
 		var meant []string
 		for _, a := range all {
 			if fsm.Action(a).On() == w {
-				return cli.BadArgument(fmt.Sprintf("there is no action %q", w), "--action "+w+".")
+				return cli.BadArgument(fmt.Sprintf("there is no action %q", w), suggest.Command("--action %s.", w))
 			}
 			if fsm.Action(a).Verb() == w {
 				meant = append(meant, a)
@@ -271,7 +273,7 @@ func wholeSubject(ctx context.Context, list eventLister, name string) (string, e
 	case 1:
 		return found[0], nil
 	}
-	return "", cli.BadArgument(fmt.Sprintf("%q can be %s", name, strings.Join(found, " or ")), "--subject "+found[0])
+	return "", cli.BadArgument(fmt.Sprintf("%q can be %s", name, strings.Join(found, " or ")), suggest.Command("--subject %s", found[0]))
 }
 
 func sinceFlag(c *cobra.Command, since *string, what string) {

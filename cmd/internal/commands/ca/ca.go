@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -272,7 +273,8 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 	e.WarnOfBoundary(ctx, c, n.key.GetClass())
 	if n.inherit(e, had); had.GetVersion() == primary && !n.again {
 		return kind.New(kind.AlreadyExists, name+" already has a certificate",
-			map[string]string{kind.MetaTry: "conclave key rotate " + name + ", for a new key; or --again, for the same one"})
+			map[string]string{kind.MetaTry: suggest.Command("conclave key rotate %s", name) +
+				", for a new key; or --again, for the same one"})
 	}
 	set := &vaultpb.SetIssuerRequest{Name: name}
 	if n.origin != "" {
@@ -291,7 +293,7 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		if err != nil {
 			return err
 		}
-		e.Say("have %s signed, then: conclave ca install %s --chain FILE", n.request, name)
+		e.Say("have %s signed, then: %s", n.request, suggest.Command("conclave ca install %s --chain FILE", name))
 	default:
 		signed, err := c.IssueAuthority(ctx, &n.certificate)
 		if err != nil {
@@ -363,7 +365,8 @@ func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.I
 	})
 	if imported && !n.existing {
 		return nil, 0, kind.New(kind.AlreadyExists, "key "+k.GetName()+" already exists and was imported, so someone may have a copy of it",
-			map[string]string{kind.MetaTry: "conclave key rotate " + k.GetName() + ", for a key that never leaves the cluster; or --existing"})
+			map[string]string{kind.MetaTry: suggest.Command("conclave key rotate %s", k.GetName()) +
+				", for a key that never leaves the cluster; or --existing"})
 	}
 	i, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()})
 	return i.GetIssuer(), k.GetPrimaryVersion(), err
@@ -454,7 +457,7 @@ func caPublish(e *cli.Env) *cobra.Command {
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
 		if stop == (len(args) == 2) {
-			return cli.BadArgument("give an address, or --stop", "conclave ca publish "+args[0]+" http://pki.example.com")
+			return cli.BadArgument("give an address, or --stop", suggest.Command("conclave ca publish %s http://pki.example.com", args[0]))
 		}
 		req := &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Url: new("")}
 		if !stop {

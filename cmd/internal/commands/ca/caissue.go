@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -121,7 +122,8 @@ func handOut(e *cli.Env, r *vaultpb.IssuedReply, out, text string) error {
 		return e.Print(r)
 	}
 	if err := writePublic(e, out, []byte(text)); err != nil {
-		return fmt.Errorf("%w; fetch the certificate with: conclave ca get %s %s", err, r.GetIssued().GetIssuer(), r.GetIssued().GetSerial())
+		return fmt.Errorf("%w; fetch the certificate with: %s", err,
+			suggest.Command("conclave ca get %s %s", r.GetIssued().GetIssuer(), r.GetIssued().GetSerial()))
 	}
 	if out == cli.StandardStream {
 		return nil

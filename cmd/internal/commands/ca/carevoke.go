@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
@@ -72,7 +73,8 @@ func caRevoke(e *cli.Env) *cobra.Command {
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
 		if (file == "") == (len(args) == 1) {
-			return cli.BadArgument("give a serial number, or --certificate FILE", "conclave ca certificates "+args[0])
+			return cli.BadArgument("give a serial number, or --certificate FILE",
+				suggest.Command("conclave ca certificates %s", args[0]))
 		}
 		if req.RequestId, req.Name = e.Flags.RequestID, args[0]; file == "" {
 			req.Serial = args[1]

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -237,7 +238,7 @@ var nodeOrders = []nodeOrder{
 			"partitioned. If the node is unreachable, the command waits until its serving lease has expired. The node still replicates and " +
 			"votes. Undo this with: conclave node undrain",
 		action: vaultpb.NodeAction_NODE_ACTION_DRAIN, reason: true,
-		done: "node %s no longer uses keys; undo it with: conclave node undrain %[1]s",
+		done: "node %s no longer uses keys; undo it with: conclave node undrain NODE",
 	}, {
 		use: "undrain", short: "Return a drained node to service", action: vaultpb.NodeAction_NODE_ACTION_UNDRAIN,
 		done: "node %s serves again as soon as it holds a lease: conclave status",
@@ -286,7 +287,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 			return err
 		}
 		if !req.GetStolen() { // whose disk nobody here can erase
-			e.Say(o.done, reply.GetNode())
+			e.Say("%s", suggest.Fill(fmt.Sprintf(o.done, reply.GetNode()), "NODE", reply.GetNode()))
 		}
 		if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
 			tellLack(cmd.Context(), e, c)

@@ -2,9 +2,9 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -32,5 +32,6 @@ func acknowledgeLine(a *vaultpb.Alert) string {
 	if a.GetEvent() == nil {
 		return ""
 	}
-	return fmt.Sprintf("  then: conclave alerts --acknowledge %s\n", quote.Line(a.GetEvent().GetId()))
+	return "  then: " + suggest.Command("conclave alerts --acknowledge %s", suggest.List(quote.Line(a.GetEvent().GetId()))) +
+		"\n"
 }

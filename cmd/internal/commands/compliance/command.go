@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/cmd/internal/process/version"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -244,7 +245,7 @@ For the evidence, the verdicts and the time, you rely on the signer.`,
 			if log != "" {
 				f, err := os.Open(log)
 				if err != nil {
-					return badArgument(fmt.Sprintf("reading the export: %v", err), "conclave log export --out "+log)
+					return badArgument(fmt.Sprintf("reading the export: %v", err), suggest.Command("conclave log export --out %s", log))
 				}
 				defer f.Close()
 				export = f
@@ -306,7 +307,8 @@ func profileCommand(env *cli.Env) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			text := builtInText(args[0])
 			if text == nil {
-				return badArgument(fmt.Sprintf("there is no built-in profile %.60q", args[0]), "conclave report profile "+strings.Join(builtInProfiles(), "|"))
+				return badArgument(fmt.Sprintf("there is no built-in profile %.60q", args[0]),
+					"conclave report profile PROFILE   # one of "+strings.Join(builtInProfiles(), ", "))
 			}
 			return env.Create("-", func(w io.Writer) error { _, err := w.Write(text); return err })
 		},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -163,7 +164,7 @@ func (c *check) run(f *facts, a arguments) Finding {
 	found := Finding{Check: c.name, Claim: a.fill(c.claim), Verdict: t.verdict(), Seen: line(t.seen), Problems: t.problems.lines(), Gaps: t.gaps.lines(), Remedy: []string{}}
 	for _, command := range c.evidence {
 		if strings.HasPrefix(command, listKeys) && f.prefix != "" {
-			command += " --prefix " + f.prefix
+			command += " " + suggest.Command("--prefix %s", f.prefix)
 		}
 		found.Commands = append(found.Commands, command)
 	}

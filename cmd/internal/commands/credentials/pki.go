@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/access"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -119,9 +120,9 @@ func pkiRevoke(e *cli.Env) *cobra.Command {
 					"certificate may have its private key, so the other holders should renew theirs: conclave client-cert renew --revoke-others")
 			}
 			if req.GetRole() == string(fsm.RoleAdministrator) {
-				e.Say("changes made by %s also stay in force. Look for users whom they allowed to use keys, for keys that they put back into "+
-					"use, and for dates, limits and denials that they lifted: conclave log list --actor administrator/%[1]s --action %s",
-					req.GetName(), outlasting)
+				e.Say("changes made by %s also stay in force. Look for users whom they allowed to use keys, for keys that they "+
+					"put back into use, and for dates, limits and denials that they lifted: %s", req.GetName(),
+					suggest.Command("conclave log list --actor administrator/%s --action %s", req.GetName(), outlasting))
 			}
 			return nil
 		}),
@@ -257,7 +258,8 @@ func FilesFor(out, name string) (Files, error) {
 		prefix = filepath.Join(out, name)
 	}
 	if _, err := os.Stat(filepath.Dir(prefix)); err != nil {
-		return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "mkdir -p "+filepath.Dir(prefix))
+		return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err),
+			suggest.Command("mkdir -p %s", filepath.Dir(prefix)))
 	}
 	return Files{prefix + ".key", prefix + ".crt", filepath.Join(filepath.Dir(prefix), "ca.crt")}, nil
 }
@@ -343,7 +345,9 @@ func notRepeatable(err error, command string) error {
 	if kind.Metadata(err)[client.MetaRequestID] == "" {
 		return err
 	}
-	return kind.New(kind.Of(err), err.Error(), map[string]string{kind.MetaTry: "the same command again; conclave " + command + " list shows what was issued"})
+	list := suggest.Command("conclave %s list", suggest.Words(strings.Fields(command)...))
+	return kind.New(kind.Of(err), err.Error(),
+		map[string]string{kind.MetaTry: "the same command again; " + list + " shows what was issued"})
 }
 
 // newKeyFile makes a P-256 key in a new file as PKCS#8 PEM, and returns a request for its certificate, which names the holder if name is not empty.

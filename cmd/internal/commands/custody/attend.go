@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
@@ -42,7 +43,8 @@ func attendCommand(env Env) *cobra.Command {
 				return err
 			}
 			if len(v.Code) == 0 {
-				return badUsage("this invitation is answered with a card that you send back: conclave custodian accept %s", args[0])
+				return badUsage("this invitation is answered with a card that you send back: %s",
+					suggest.Command("conclave custodian accept %s", args[0]))
 			}
 			h, err := a.identity(cmd, env, v)
 			if err != nil {
@@ -121,6 +123,7 @@ func (a *attendance) takePart(ctx context.Context, env Env, v ceremony.Invitatio
 		next = "unseal the cluster once the problem below is solved:"
 	}
 	text := masterMade(custodian.CeremonyOf(held).Roster) +
-		whatYouHold([]string{h.Path()}, destroyCopies, next+"\n\n  conclave unseal --identity "+h.Path())
+		whatYouHold([]string{h.Path()}, destroyCopies, next+"\n\n  "+
+			suggest.Command("conclave unseal --identity %s", h.Path()))
 	return cmp.Or(err, env.PrintText(newCeremonyView(held), text))
 }

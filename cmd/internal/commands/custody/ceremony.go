@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -109,8 +110,9 @@ func afterRoster(c *vaultpb.Ceremony, change custodian.RosterChange, identity st
 		return fmt.Sprintf("Roster version %d is in force. A node restarts without custodians within: %s.\n", r.Version,
 			custodian.RestartLimit(r.RestartWithin()))
 	}
-	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give their shares to the new nodes:\n\n  "+
-		"conclave unseal --identity %s\n", r.Version, custodian.NodeNames(r), r.Threshold, identity)
+	return fmt.Sprintf("Roster version %d is in force, with the nodes %s.\n\nNext, %d custodians give their shares to the "+
+		"new nodes:\n\n  %s\n", r.Version, custodian.NodeNames(r), r.Threshold,
+		suggest.Command("conclave unseal --identity %s", identity))
 }
 
 func progress(env Env) custodian.Progress {
@@ -343,12 +345,13 @@ func abortCommand(env Env) *cobra.Command {
 			return f.takePart(cmd.Context(), env, func(api vaultpb.CeremoniesClient, _ []*custodian.Holder) error {
 				id, err := wholeID(cmd.Context(), api, args[0])
 				if err != nil {
-					return f.orAsCustodian(err, "conclave ceremony abort "+args[0]+" --reason TEXT")
+					return f.orAsCustodian(err, suggest.Command("conclave ceremony abort %s --reason TEXT", args[0]))
 				}
 				reply, err := api.AbortCeremony(cmd.Context(),
 					&vaultpb.AbortCeremonyRequest{RequestId: warrant.NewRequestID(time.Now()), Ceremony: id, Reason: reason})
 				if err != nil {
-					return f.orAsCustodian(fmt.Errorf("aborting the ceremony: %w", err), "conclave ceremony abort "+args[0]+" --reason TEXT")
+					return f.orAsCustodian(fmt.Errorf("aborting the ceremony: %w", err),
+						suggest.Command("conclave ceremony abort %s --reason TEXT", args[0]))
 				}
 				return env.Print(newCeremonyView(reply.GetCeremony()))
 			})

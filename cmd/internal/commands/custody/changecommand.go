@@ -3,7 +3,6 @@ package custody
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -95,11 +95,12 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	}
 	switch {
 	case c.Phase != fsm.PhaseDone && len(files) == 0:
-		return fmt.Sprintf("Your part is done. The others can continue until %s with:\n\n"+
-			"  conclave ceremony %s --identity FILE\n\n"+
-			"Keep your identity file until they tell you that they have finished.\n", c.ExpiresAt, c.Purpose)
+		return fmt.Sprintf("Your part is done. The others can continue until %s with:\n\n  %s\n\nKeep your identity file "+
+			"until they tell you that they have finished.\n", c.ExpiresAt,
+			suggest.Command("conclave ceremony %s --identity FILE", c.Purpose))
 	case c.Phase != fsm.PhaseDone:
-		return fmt.Sprintf("The old shares are still in force. The ceremony waits until %s for %s:\n\n  conclave ceremony %s --identity FILE\n\nAfter them, run it again yourself.\n", c.ExpiresAt, d.Waiting, c.Purpose)
+		return fmt.Sprintf("The old shares are still in force. The ceremony waits until %s for %s:\n\n  %s\n\nAfter them, run "+
+			"it again yourself.\n", c.ExpiresAt, d.Waiting, suggest.Command("conclave ceremony %s --identity FILE", c.Purpose))
 	case len(files) == 0:
 		return fmt.Sprintf("The custodians are %s now, and this identity is not one of them.\n\n"+
 			"Its earlier shares, even from an aborted ceremony, are usable until the master key is rotated. Keep the file secret.\n",
@@ -107,8 +108,8 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 	}
 	text := fmt.Sprintf("\nEach of %s has a new share, and any %d of them can unseal the cluster.\n\n", custodian.CustodianNames(c.Roster),
 		c.Roster.Threshold)
-	forget := "Only if that succeeds, delete your old share, if you had one:\n\n" +
-		"  conclave ceremony forget --identity " + strings.Join(files, " --identity ")
+	forget := "Only if that succeeds, delete your old share, if you had one:\n\n  " +
+		suggest.Command("conclave ceremony forget %s", suggest.Each("--identity %s", files))
 	if c.Purpose == fsm.PurposeRotation {
 		text += whatYouHold(files, keepACopy, advice.RotationStep(d.Rotation)) +
 			"\n4. After retire-master, rehearse a restore of the new backup together (conclave help rotate-master). " + forget + "\n"

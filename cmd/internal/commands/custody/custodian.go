@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -144,7 +145,8 @@ func createIdentity(cmd *cobra.Command, env Env, id *custodian.Holder, path stri
 	}
 	if err == nil && len(chosen) == 0 {
 		warn(env.Stderr(),
-			"warning: %s is not encrypted: anyone who reads it has your share. To encrypt it: conclave custodian passphrase %[1]s", path)
+			"warning: %s is not encrypted: anyone who reads it has your share. To encrypt it: %s", path,
+			suggest.Command("conclave custodian passphrase %s", path))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -144,8 +145,8 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 	switch {
 	case c.Phase == fsm.PhaseDone:
 		return masterMade(r) +
-			whatYouHold(files, destroyCopies, fmt.Sprintf("%d custodians unseal the cluster. To take part, run:\n\n"+
-				"  conclave unseal --identity %s", r.Threshold, strings.Join(files, " --identity ")))
+			whatYouHold(files, destroyCopies, fmt.Sprintf("%d custodians unseal the cluster. To take part, run:\n\n  %s",
+				r.Threshold, suggest.Command("conclave unseal %s", suggest.Each("--identity %s", files))))
 	case len(files) > 0:
 		return fmt.Sprintf("The master key is not made yet. The others have %s. After them, run this command again.\n",
 			custodian.TimeLeft(c, time.Now()))

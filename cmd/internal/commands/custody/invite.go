@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/quote"
@@ -71,15 +72,16 @@ func inviteCommand(env Env) *cobra.Command {
 					return err
 				}
 			}
-			next := "conclave ceremony generate --threshold K --custodian " + strings.Join(names, custodian.CardEnding+" --custodian ")
+			next := suggest.Command("conclave ceremony generate --threshold K %s", suggest.Each("--custodian %s"+custodian.CardEnding, names))
 			also := ""
 			if v.Purpose != fsm.PurposeGenesis {
 				also = "\nIf somebody leaves, add: --remove NAME\n"
-				next = "conclave ceremony change-custodians --identity FILE --reason TEXT --add " + strings.Join(names, custodian.CardEnding+" --add ")
+				next = suggest.Command("conclave ceremony change-custodians --identity FILE --reason TEXT %s",
+					suggest.Each("--add %s"+custodian.CardEnding, names))
 			}
 			return env.PrintText(map[string]any{"invitations": files, "addresses": v.Addresses},
-				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s%s\n",
-					strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next, custodian.CardEnding)+also)
+				fmt.Sprintf("Send each person their file: %s. They must be able to reach %s.\n\nWhen all have sent back a card:\n\n  %s\n",
+					strings.Join(files, ", "), strings.Join(v.Addresses, ", "), next)+also)
 		},
 	}
 	letters.register(cmd)
@@ -103,7 +105,7 @@ func (f *identityFlags) invitation(ctx context.Context, env Env) (v ceremony.Inv
 
 // joinCommand is what an invited custodian runs on the day.
 func joinCommand(p fsm.Purpose, identity string) string {
-	return fmt.Sprintf("conclave ceremony %s --identity %s", cmp.Or(commandOf[p], string(p)), identity)
+	return suggest.Command("conclave ceremony %s --identity %s", cmp.Or(commandOf[p], string(p)), identity)
 }
 
 // letter is the part of an invitation that people read.
@@ -136,18 +138,18 @@ func letterSteps(v ceremony.Invitation) string {
 2. At the agreed time, call the other custodians. Then run this on your own
    computer. It asks who you are, and for a passphrase:
 
-     conclave custodian join %s%s`, v.Name, custodian.InviteEnding)
+     %s`, suggest.Command("conclave custodian join %s%s", v.Name, custodian.InviteEnding))
 	}
 	return fmt.Sprintf(`1. Run this now, on your own computer. It asks who you are, and for a passphrase:
 
-     conclave custodian accept %[1]s%[2]s
+     %[2]s
 
 2. Send %[1]s%[3]s back. Never send %[1]s%[4]s to anybody.
 
 3. When you are told that the ceremony is open, call the others, and run:
 
-     %[5]s`, v.Name, custodian.InviteEnding, custodian.CardEnding, custodian.IdentityEnding, joinCommand(v.Purpose,
-		string(v.Name)+custodian.IdentityEnding))
+     %[5]s`, v.Name, suggest.Command("conclave custodian accept %s%s", v.Name, custodian.InviteEnding),
+		custodian.CardEnding, custodian.IdentityEnding, joinCommand(v.Purpose, string(v.Name)+custodian.IdentityEnding))
 }
 
 // declarationFlags are what a custodian says of himself.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -84,9 +85,9 @@ func minutesCommand(env Env) *cobra.Command {
 				if err := writePage(v, page); err != nil {
 					return err
 				}
-				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s (%s). Print %s, and "+
-					"have it signed. Keep %s with it. Anybody can verify that file without the cluster:\n\n  conclave ceremony verify-minutes %[5]s\n",
-					v.Purpose, v.Ceremony, v.Outcome, page, file))
+				return env.PrintText(newMinutesView(v, file, page), fmt.Sprintf("These are the minutes of the %s ceremony %s "+
+					"(%s). Print %s, and have it signed. Keep %s with it. Anybody can verify that file without the cluster:\n\n  %s\n",
+					v.Purpose, v.Ceremony, v.Outcome, page, file, suggest.Command("conclave ceremony verify-minutes %s", file)))
 			})
 		},
 	}

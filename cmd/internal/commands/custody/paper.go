@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
@@ -149,9 +150,10 @@ func fromPaperCommand(env Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.PrintText(view, fmt.Sprintf("%s has your share. The paper has no addresses of nodes, so add them from your invitation "+
-				"or a new one. Then check that the share works:\n\n"+
-				"  conclave custodian accept %s%s --identity %[1]s\n  conclave ceremony drill --identity %[1]s\n", out, name, custodian.InviteEnding))
+			return env.PrintText(view, fmt.Sprintf("%s has your share. The paper has no addresses of nodes, so add them from "+
+				"your invitation or a new one. Then check that the share works:\n\n  %s\n  %s\n", out,
+				suggest.Command("conclave custodian accept %s%s --identity %s", name, custodian.InviteEnding, out),
+				suggest.Command("conclave ceremony drill --identity %s", out)))
 		},
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the custodian's name, as written on the paper")

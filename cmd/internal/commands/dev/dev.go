@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/console"
 )
@@ -191,8 +192,9 @@ func (d *dev) run(ctx context.Context) error {
 
 func (d *dev) announce() {
 	d.say("this cluster's secrets (PINs, custodian identities, client keys) are stored unencrypted in %s", d.secrets())
-	d.say("administrator:  . %s", quote(filepath.Join(d.dir, "env.sh")))
-	d.say("user %q:    . %s   (may use keys with --label users=%s)", userName, quote(filepath.Join(d.dir, "user.env.sh")), userName)
+	d.say("administrator:  . %s", suggest.POSIX.Quote(filepath.Join(d.dir, "env.sh")))
+	d.say("user %q:    . %s   (may use keys with --label users=%s)", userName,
+		suggest.POSIX.Quote(filepath.Join(d.dir, "user.env.sh")), userName)
 	_, port, _ := net.SplitHostPort(d.places[0].API)
 	d.say("console:  https://localhost:%s%s   (or, with nothing to set up in the browser: conclave console)", port, console.Prefix)
 	d.say("stop with Ctrl-C; the same command starts the same cluster again")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 var twoPlaces = []place{
@@ -47,7 +48,7 @@ func TestEnvironmentFiles(t *testing.T) {
 				t.Error(diff)
 			}
 			// What the announcement tells people to type.
-			if got := shell(t, `eval "$1" && printf %s "$CONCLAVE_ADDR"`, ". "+quote(file)); got != "127.0.0.1:11,127.0.0.1:21" {
+			if got := shell(t, `eval "$1" && printf %s "$CONCLAVE_ADDR"`, ". "+suggest.POSIX.Quote(file)); got != "127.0.0.1:11,127.0.0.1:21" {
 				t.Errorf("typed: %q", got)
 			}
 			onlyExports(t, file, name)
@@ -93,7 +94,7 @@ func TestQuoteIsReadByAShell(t *testing.T) {
 		script := "printf '%s\\0'"
 		for _, w := range rapid.SliceOfN(rapid.StringOf(rapid.RuneFrom([]rune("a '\"\\$`\n!*;&|<>(){}~#=%-é"))), 20, 20).Draw(r, "words") {
 			words = append(words, w)
-			script += " " + quote(w)
+			script += " " + suggest.POSIX.Quote(w)
 		}
 		if got := shell(t, script); got != strings.Join(words, "\x00")+"\x00" {
 			r.Fatalf("%q was read as %q", words, got)

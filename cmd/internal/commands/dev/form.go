@@ -281,8 +281,8 @@ func (d *dev) unsealAll(ctx context.Context, c *client.Client, again bool) error
 			}
 		}
 		if again && open == 0 && waiting == 0 {
-			d.say("the whole cluster is sealed; unseal it with: conclave unseal --identity %s --identity %s",
-				quote(d.custodian(custodianNames[0])), quote(d.custodian(custodianNames[1])))
+			d.say("the whole cluster is sealed; unseal it with: %s",
+				suggest.Command("conclave unseal --identity %s --identity %s", d.custodian(custodianNames[0]), d.custodian(custodianNames[1])))
 			return nil
 		}
 		if sealed > 0 {

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
@@ -251,15 +252,12 @@ func (l layout) writeEnv(file, name string, places []place) error {
 	}
 	var b strings.Builder
 	for _, v := range lines {
-		fmt.Fprintf(&b, "export %s=%s\n", v.name, quote(v.value))
+		fmt.Fprintf(&b, "export %s=%s\n", v.name, suggest.POSIX.Quote(v.value))
 	}
 	// Before what the shell that reads it has. An empty element, which an empty rest would leave, stands for the current folder.
-	fmt.Fprintf(&b, "export PATH=%s\"${PATH:+:$PATH}\"\n", quote(filepath.Dir(l.binary())))
+	fmt.Fprintf(&b, "export PATH=%s\"${PATH:+:$PATH}\"\n", suggest.POSIX.Quote(filepath.Dir(l.binary())))
 	return wholefile.Replace(filepath.Join(l.dir, file), []byte(b.String()))
 }
-
-// quote for a POSIX shell.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -138,7 +139,7 @@ var errFailed = errors.New("the command failed")
 // turn has the person run a command. heard is what the others say meanwhile, and answers are the flags that stand for the person with --batch.
 func (r *rehearsal) turn(ctx context.Context, heard, line string, answers ...string) error {
 	args := strings.Fields(line)
-	r.say("\n  conclave %s\n", line)
+	r.say("\n  %s\n", suggest.Command("conclave %s", suggest.Words(args...)))
 	if r.batch {
 		args = append(append(args, "--batch"), answers...)
 	} else if _, err := terminal.Line(ctx, "Press Enter to run that: "); err != nil {

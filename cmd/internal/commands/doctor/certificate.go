@@ -183,7 +183,8 @@ func (c *checkup) clientCertificate() Result {
 	if err != nil {
 		return fail(name, c.caller.Cert+": "+err.Error(), advice)
 	}
-	advice = fmt.Sprintf("an administrator can issue a new one: conclave client-cert issue --role %s --name %s --out DIR", id.Role, id.Name)
+	advice = "an administrator can issue a new one: " +
+		suggest.Command("conclave client-cert issue --role %s --name %s --out DIR", id.Role, id.Name)
 	status, dates := validity(cert, c.now())
 	switch {
 	case status == Fail:

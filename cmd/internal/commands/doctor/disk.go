@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // Limits of the disk below the data directory, beside space.Limit.
@@ -151,13 +152,14 @@ func (c *checkup) dataDir() Result {
 	owner, _ := ownerOf(dir) // it was just there
 	switch user := os.Geteuid(); {
 	case mode&permGroupRest != 0:
-		return fail(name, fmt.Sprintf("%s has mode %04o: other users can access it", dir, mode), "chmod 700 "+dir)
+		return fail(name, fmt.Sprintf("%s has mode %04o: other users can access it", dir, mode),
+			suggest.Command("chmod 700 %s", dir))
 	case owner != user:
 		return warn(name, fmt.Sprintf("%s belongs to user %d and this is user %d", dir, owner, user),
-			"run this as the user who runs the server, or: chown -R that user "+dir)
+			"run this as the user who runs the server, or: "+suggest.Command("chown -R USER %s", dir))
 	case !writable(dir):
 		return fail(name, fmt.Sprintf("%s has mode %04o and cannot be written", dir, mode),
-			"chmod 700 "+dir+", and check that it is not mounted read-only")
+			suggest.Command("chmod 700 %s", dir)+", and check that it is not mounted read-only")
 	}
 	return good(name, "%s, mode %04o", dir, mode)
 }
@@ -171,7 +173,7 @@ func (c *checkup) dataDirToBe(name, dir string) Result {
 	above := existing(dir)
 	if !writable(above) {
 		return fail(name, fmt.Sprintf("%s does not exist yet, and this user cannot create it in %s", dir, above),
-			fmt.Sprintf("install -d -m 700 -o THE_SERVER'S_USER %s", dir))
+			suggest.Command("install -d -m 700 -o SERVER_USER %s", dir))
 	}
 	return good(name, "%s does not exist yet; init or join creates it", dir)
 }

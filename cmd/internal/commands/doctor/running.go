@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -27,7 +28,8 @@ func (c *checkup) running(ctx context.Context) Result {
 	troubles = slices.DeleteFunc(troubles, func(text string) bool { return text == "" })
 	switch {
 	case len(troubles) == 1 && report.Host != "": // the status does not know of replaced files
-		return warn(name, quote.Line(report.Host), "before you repair or restart it, run: conclave node can-restart "+c.cfg.Node)
+		return warn(name, quote.Line(report.Host), "before you repair or restart it, run: "+
+			suggest.Command("conclave node can-restart %s", c.cfg.Node))
 	case len(troubles) > 0:
 		return warn(name, quote.Line(strings.Join(troubles, "; ")), "see what to do with: conclave status")
 	case c.cfg.Witness:

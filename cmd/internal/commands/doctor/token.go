@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
@@ -201,9 +202,9 @@ func pinAdvice(path string, err error) string {
 	case errors.Is(err, os.ErrNotExist):
 		return fmt.Sprintf("write the token's PIN into %s (mode 0600); the existing token opens only with that PIN", path)
 	case errors.Is(err, os.ErrPermission):
-		return "run this as the user who runs the server, or give that user the file: chown USER " + path
+		return "run this as the user who runs the server, or give that user the file: " + suggest.Command("chown USER %s", path)
 	}
-	return "chmod 600 " + path + ", and put the PIN in the file on one line"
+	return suggest.Command("chmod 600 %s", path) + ", and put the PIN in the file on one line"
 }
 
 // pinFile looks at what the program accepts and a person may not have meant.
@@ -215,9 +216,10 @@ func (c *checkup) pinFile(name, path string, pin []byte) Result {
 		return fail(name, err.Error(), pinAdvice(path, err))
 	case owner != user && owner != 0: // root's are secrets that were mounted for this user's group
 		return warn(name, fmt.Sprintf("%s belongs to user %d and this is user %d", path, owner, user),
-			"run this as the user who runs the server, or: chown that user "+path)
+			"run this as the user who runs the server, or: "+suggest.Command("chown USER %s", path))
 	case writableByOthers(filepath.Dir(path)):
-		return fail(name, "others may replace "+path+": they can write its folder", "chmod go-w "+filepath.Dir(path))
+		return fail(name, "others may replace "+path+": they can write its folder",
+			suggest.Command("chmod go-w %s", filepath.Dir(path)))
 	case !bytes.Equal(bytes.TrimSpace(pin), pin):
 		return warn(name, path+": the PIN begins or ends with whitespace, which counts as part of it",
 			"if that is not intended, remove the whitespace; a final line break is ignored")

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
@@ -202,9 +203,8 @@ func (r Reach) Lockdown(ctx context.Context, req *vaultpb.LockdownRequest, refus
 		r.Env.Say("reached %s that you may read", Amount(n, "key", "keys"))
 	}
 	for _, owner := range slices.Sorted(maps.Keys(spared)) {
-		r.Env.Say("warning: NOT REACHED: %s of %s, which is a different identity from %s; to stop those too: "+
-			"conclave lockdown start --owner %[2]s",
-			Amount(spared[owner], "key", "keys"), owner, typed)
+		r.Env.Say("warning: NOT REACHED: %s of %s, which is a different identity from %s; to stop those too: %s",
+			Amount(spared[owner], "key", "keys"), owner, typed, suggest.Command("conclave lockdown start --owner %s", owner))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kmip/ttlv"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -138,7 +139,8 @@ func nameIsFree(cmd *cobra.Command, c *client.Client, folder, name string) error
 		for _, k := range page.GetItems() {
 			for _, a := range k.GetObject().GetAttributes() {
 				if a.GetName() == fsm.AttributeName && string(a.GetValue()) == name {
-					return cli.BadArgument(fmt.Sprintf("object %s has the name %q already", k.GetName(), name), "conclave kmip list "+folder)
+					return cli.BadArgument(fmt.Sprintf("object %s has the name %q already", k.GetName(), name),
+						suggest.Command("conclave kmip list %s", folder))
 				}
 			}
 		}

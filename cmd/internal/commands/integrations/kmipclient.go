@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -128,7 +129,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	_, err = c.ChangeGrants(cmd.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "KMIP client"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
 		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:", site.dir)
-		e.Say("  conclave grant %s %s %s", name, strings.Join(actions, ","), site.folder)
+		e.Say("  %s", suggest.Command("conclave grant %s %s %s", name, strings.Join(actions, ","), site.folder))
 		return err
 	}
 	demandUniqueNames(cmd.Context(), e, c, o.product, site.folder)
@@ -210,6 +211,6 @@ func (o onboarding) print(e *cli.Env, s kmipSite, made *vaultpb.Certificate) err
 		return err
 	}
 	unit := "/etc/systemd/system/" + s.unit()
-	return e.WriteText(fmt.Sprintf("\n%s:\n\n%s\n%s.service:\n\n%s\n%[3]s.timer:\n\n%[5]s\nThen run: systemctl enable --now %s.timer\n",
-		p.where, settings, unit, service, timer, s.unit()))
+	return e.WriteText(fmt.Sprintf("\n%s:\n\n%s\n%s.service:\n\n%s\n%s.timer:\n\n%s\nThen run: %s\n", p.where, settings, unit,
+		service, unit, timer, suggest.Command("systemctl enable --now %s.timer", s.unit())))
 }

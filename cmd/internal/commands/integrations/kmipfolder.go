@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -33,7 +34,7 @@ func clientFolder(ctx context.Context, c *client.Client, name, asked string) (st
 	if len(has) > 0 && !slices.Contains(has, folder) {
 		return "", cli.BadArgument(
 			fmt.Sprintf("%s already creates its objects in %s, and cannot also create them in %.80q", name, strings.Join(has, " and "), folder),
-			"--folder "+has[0]+", or another NAME; to move the client, see: conclave help kmip")
+			suggest.Command("--folder %s", has[0])+", or another NAME; to move the client, see: conclave help kmip")
 	}
 	return folder, nil
 }
@@ -55,7 +56,8 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 		holds[action] = slices.ContainsFunc(grants, func(g *vaultpb.Grant) bool { return fsm.Scope(g.GetPath()).Contains(fsm.Scope(o.folder)) })
 	}
 	if o.noFetch && holds[fsm.OpFetch] {
-		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: conclave grant list --who %[1]s", name)
+		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: %s", name,
+			suggest.Command("conclave grant list --who %s", name))
 	}
 	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
 	var added []string
@@ -94,8 +96,8 @@ func warnOfFetching(ctx context.Context, e *cli.Env, c *client.Client, name, fol
 			return g.GetWho() == user.GetWho() && fsm.Scope(g.GetPath()).Contains(fsm.Scope(user.GetPath()))
 		}) {
 			e.Say("warning: %s uses the objects in %s without fetching them (--no-fetch), but this command lets %s fetch them. "+
-				"To keep them in the cluster, remove the new grant (conclave grant list --who %[3]s) before you hand over "+
-				"the files, and use --no-fetch or another --folder", user.GetWho(), user.GetPath(), name)
+				"To keep them in the cluster, remove the new grant (%s) before you hand over the files, and use --no-fetch or "+
+				"another --folder", user.GetWho(), user.GetPath(), name, suggest.Command("conclave grant list --who %s", name))
 		}
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/transit/numbered"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -50,7 +51,7 @@ func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, produc
 	}
 	if _, err := c.SetObjectFolder(ctx, &vaultpb.SetObjectFolderRequest{Folder: folder, UniqueNames: true}); err != nil {
 		e.Say("warning: %s fails if two objects have one name, and its folder was not set to prevent that: %v", product, err)
-		e.Say("  to finish, run: conclave kmip folder %s --unique-names", folder)
+		e.Say("  to finish, run: %s", suggest.Command("conclave kmip folder %s --unique-names", folder))
 	}
 }
 
@@ -58,8 +59,8 @@ func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, produc
 func warnOfUnreadFolder(ctx context.Context, e *cli.Env, c *client.Client, folder string) {
 	grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt)
 	if err == nil && len(grants) == 0 {
-		e.Say("warning: no grant that you can see lets a client fetch from %s; check the folder's name, or add a client: "+
-			"conclave kmip client NAME --folder %[1]s", folder)
+		e.Say("warning: no grant that you can see lets a client fetch from %s; check the folder's name, or add a client: %s",
+			folder, suggest.Command("conclave kmip client NAME --folder %s", folder))
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/kmip/ttlv"
@@ -99,7 +100,7 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 	_, err = c.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "MariaDB server"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
 		e.Say("the settings are in %s, but the folder is not granted yet; to finish, run:", site.settings)
-		e.Say("  conclave grant %s %s %s", site.name, fsm.OpFetch.Verb(), site.folder)
+		e.Say("  %s", suggest.Command("conclave grant %s %s %s", site.name, fsm.OpFetch.Verb(), site.folder))
 		return err
 	}
 	demandUniqueNames(ctx, e, c, mariaDB, site.folder)
@@ -185,7 +186,8 @@ func systemKey(ctx context.Context, c *client.Client, folder string) (*vaultpb.K
 		latest, err := f.Latest(mariaDBSystemKey)
 		if kind.Of(err) == kind.NotFound {
 			return nil, cli.BadArgument(fmt.Sprintf("folder %s has objects, but none that is named %s", folder, mariaDBSystemKey),
-				"another --folder; or, for a server without encrypted data: conclave kmip create 1 --folder "+folder)
+				"another --folder; or, for a server without encrypted data: "+
+					suggest.Command("conclave kmip create 1 --folder %s", folder))
 		}
 		return latest.Key, err
 	}

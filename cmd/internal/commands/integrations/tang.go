@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -68,8 +69,8 @@ tang update.`,
 				return err
 			}
 			if loopback {
-				e.Say("warning: the keys answer only loopback addresses; for a machine elsewhere, run: conclave tang update %s --from NETWORK",
-					strings.TrimPrefix(name, fsm.TangKeys))
+				e.Say("warning: the keys answer only loopback addresses; for a machine elsewhere, run: %s",
+					suggest.Command("conclave tang update %s --from NETWORK", strings.TrimPrefix(name, fsm.TangKeys)))
 			}
 			return showTang(cmd.Context(), e, c, name)
 		}),
@@ -84,7 +85,7 @@ tang update.`,
 func createTang(ctx context.Context, c *client.Client, name, class string, networks []string) error {
 	if _, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name}); err == nil {
 		return kind.New(kind.AlreadyExists, "key "+name+" exists: names are never reused", map[string]string{
-			kind.MetaTry: "conclave tang show " + strings.TrimPrefix(name, fsm.TangKeys) + ", or another name",
+			kind.MetaTry: suggest.Command("conclave tang show %s", strings.TrimPrefix(name, fsm.TangKeys)) + ", or another name",
 		})
 	}
 	signer := &vaultpb.CreateKeyRequest{Name: name + fsm.TangSigner, Algorithm: string(hsm.ECDSAP256), Class: class, TangNetworks: networks}
@@ -113,7 +114,8 @@ a network, list both the old and the new network until the machine has moved.`,
 				return err
 			}
 			if len(networks) == 0 {
-				return cli.BadArgument("--from is empty; a Tang key answers at least one network", "conclave key suspend "+name)
+				return cli.BadArgument("--from is empty; a Tang key answers at least one network",
+					suggest.Command("conclave key suspend %s", name))
 			}
 			if preview.Dry {
 				return preview.Show(cmd.Context(), e, c, name, 0)

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -115,7 +116,8 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			}
 			path = cmp.Or(path, "conclave-"+action+time.Now().UTC().Format("-20060102-150405.000")+".jsonl")
 			if !dryRun && errors.Is(wholefile.Vacant(path), fs.ErrExist) {
-				return cli.BadArgument(path+" exists already, so this job may have begun", "conclave bulk continue "+path+"   (or another --results for a new job)")
+				return cli.BadArgument(path+" exists already, so this job may have begun",
+					suggest.Command("conclave bulk continue %s", path)+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
 			classOf := map[string]string{}

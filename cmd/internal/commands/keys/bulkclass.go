@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -18,7 +19,8 @@ func (j job) misfit(ctx context.Context, c *client.Client, name string) (string,
 		return effect.GetControl() == "rotate_every" || effect.GetControl() == "rotate_uses"
 	})
 	if all := append(check.GetBreaks(), ends...); len(all) > 0 {
-		return fmt.Sprintf("%s; see conclave key set-class %s %s --dry-run", all[0].GetWhy(), name, j.Class), nil
+		return fmt.Sprintf("%s; see %s", all[0].GetWhy(),
+			suggest.Command("conclave key set-class %s %s --dry-run", name, j.Class)), nil
 	}
 	return "", err
 }

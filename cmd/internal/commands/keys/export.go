@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cloudimport"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -227,7 +228,7 @@ func (x *export) deliverForCloud(plan cloudimport.Plan, files cloudimport.Files,
 	if err := e.WriteOutput(files.Wrapped, file); err != nil {
 		return err
 	}
-	command := cli.ShellLine(plan.Command(files))
+	command := suggest.Words(plan.Command(files)...).String()
 	result := cli.Message(reply.ProtoReflect()).Without("wrapped").With("import_command", command)
 	if len(plan.Token) > 0 {
 		if err := e.WriteOutput(files.Token, plan.Token); err != nil {

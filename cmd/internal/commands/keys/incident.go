@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -164,7 +165,8 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	if err == nil && in.reason != "" { // also what an earlier run has ordered
 		err = in.await(ctx)
 	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
-		in.env.Say("warning: the latest change of %s is not yet in force on every node; conclave key show %[1]s shows when it is", name)
+		in.env.Say("warning: the latest change of %s is not yet in force on every node; %s shows when it is", name,
+			suggest.Command("conclave key show %s", name))
 	}
 	in.yours(ctx)
 	if record = record.With("steps", in.steps); len(in.twins.GetSamePrivateKey()) > 0 {

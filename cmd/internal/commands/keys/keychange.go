@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -172,8 +173,8 @@ func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {
 			"report that as well (conclave incident)", strings.Join(same, ", "))
 	}
 	for _, v := range reply.GetStolenTwins() {
-		e.Say("warning: version %d has the same material as a key that is recorded as compromised, so it no longer protects anything; "+
-			"report it too: conclave incident %s", v, reply.GetKey().GetName())
+		e.Say("warning: version %d has the same material as a key that is recorded as compromised, so it no longer protects "+
+			"anything; report it too: %s", v, suggest.Command("conclave incident %s", reply.GetKey().GetName()))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -39,7 +40,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			return err
 		}
 		if cmd.Flags().Changed("if-revision") && req.GetRevision() == 0 {
-			return cli.BadArgument("no key has revision 0", "conclave key show "+name+" --field revision")
+			return cli.BadArgument("no key has revision 0", suggest.Command("conclave key show %s --field revision", name))
 		}
 		if cmd.Flags().Changed("owner") {
 			req.Owner = &owner
@@ -100,13 +101,14 @@ func showUpdated(e *cli.Env, reply *vaultpb.KeyReply, err error) error {
 // WarnStillAdmitted names the removed users of a key who can still use it in another way.
 func WarnStillAdmitted(e *cli.Env, name string, still []*vaultpb.StillAdmitted) {
 	for _, a := range still {
-		who, through, try := a.GetUser(), "as "+a.GetThrough(), "conclave key update "+name+" --remove-user "+fsm.Quoted(a.GetThrough())
+		who, through := a.GetUser(), "as "+a.GetThrough()
+		try := suggest.Command("conclave key update %s --remove-user %s", name, suggest.List(a.GetThrough()))
 		group := strings.HasPrefix(who, "@")
 		switch {
 		case strings.HasPrefix(a.GetThrough(), "administrator/"):
-			try = "conclave client-cert revoke --role administrator --name " + who
+			try = suggest.Command("conclave client-cert revoke --role administrator --name %s", who)
 		case strings.HasPrefix(a.GetThrough(), "grant "):
-			through, try = "by "+a.GetThrough(), "conclave grant remove "+strings.TrimPrefix(a.GetThrough(), "grant ")
+			through, try = "by "+a.GetThrough(), suggest.Command("conclave grant remove %s", strings.TrimPrefix(a.GetThrough(), "grant "))
 		case strings.HasPrefix(a.GetThrough(), "@"):
 			try += ", with --add-user for the group members who should keep access"
 		}
@@ -162,7 +164,7 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 		for _, name := range u.add {
 			if strings.Contains(name, ",") { // the label would list its parts, which are other people
 				return nil, cli.BadArgument(fmt.Sprintf("the label users cannot hold %q, because commas separate its names", name),
-					"conclave grant "+fsm.Quoted(name)+" user "+req.GetName())
+					suggest.Command("conclave grant %s user %s", name, req.GetName()))
 			}
 			if !slices.Contains(users, name) {
 				users = append(users, name)
@@ -179,7 +181,8 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 		}
 		if id := kind.Metadata(err)[client.MetaRequestID]; id != "" { // made again, it would be another request
 			err = kind.New(kind.Of(err), err.Error(), map[string]string{kind.MetaTry: fmt.Sprintf(
-				"the same command with --label users=%s --if-revision %d --request-id %s in place of --add-user and --remove-user", list.GetValue(), req.GetRevision(), id)})
+				"the same command with %s in place of --add-user and --remove-user",
+				suggest.Command("--label users=%s --if-revision %d --request-id %s", list.GetValue(), req.GetRevision(), id))})
 		}
 		if err == nil && len(u.remove) > 0 {
 			removed := slices.DeleteFunc(cli.UsersOf(reply.GetKey()), func(user string) bool { return !u.removes(user) })

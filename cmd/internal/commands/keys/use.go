@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -126,7 +127,8 @@ func verifyCommand(e *cli.Env) *cobra.Command {
 			err = cli.BadArgument("the signature and the message cannot both come from stdin", "")
 		case file != "":
 			if signature, err = e.ReadInput(file, cli.MaxMessage, ""); bytes.Contains(signature, []byte("\nalgorithm  ")) {
-				err = cli.BadArgument(file+" holds the human-readable output of sign, not the signature itself", "conclave sign "+name+" --out FILE")
+				err = cli.BadArgument(file+" holds the human-readable output of sign, not the signature itself",
+					suggest.Command("conclave sign %s --out FILE", name))
 			}
 			if what.key.Format.IsJWS() {
 				signature = textfile.Unmarked(signature)

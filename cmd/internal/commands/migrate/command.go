@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -54,7 +55,7 @@ Keys, classes, usage limits, client certificates and the lifecycle log carry ove
 			if out != "" {
 				request, err := m.Request(out)
 				if err == nil {
-					narrate.Request(stderr, request, out, "migrate --from FILE")
+					narrate.Request(stderr, request, out, suggest.Args("migrate --from FILE"))
 				}
 				return err
 			}

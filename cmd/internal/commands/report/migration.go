@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -242,13 +243,27 @@ func (p *planner) succeed(ctx context.Context, k *vaultpb.Key, m *move) error {
 	}
 	m.Commands = append(m.Commands, denies...)
 	if there == nil {
-		m.Commands = append(m.Commands, fmt.Sprintf("conclave report migration %s --since 0 --manifest > successors.yaml", m.Name), "conclave apply -f successors.yaml")
+		m.Commands = append(m.Commands, suggest.Command("conclave report migration %s --since 0 --manifest > successors.yaml", m.Name),
+			"conclave apply -f successors.yaml")
 	}
-	m.Commands = append(append(m.Commands, grants...), fmt.Sprintf("conclave key deactivate %s --reason 'succeeded by %s'   # when everybody has moved", m.Name, m.NewName))
+	m.Commands = append(append(m.Commands, grants...),
+		suggest.Command("conclave key deactivate %s --reason %s", m.Name, "succeeded by "+m.NewName)+"   # when everybody has moved")
 	if len(m.Obstacles) == 0 {
 		m.Plan = map[bool]string{true: ready, false: begun}[there == nil]
 	}
 	return nil
+}
+
+// conditionFlags returns the conditions of a rule without a context, as flags of grant and deny.
+func conditionFlags(r fsm.Rule) (flags suggest.Part) {
+	if r.Factor {
+		flags = flags.With("--factor")
+	}
+	flags = append(flags, suggest.Each("--from %s", r.From)...)
+	if r.Hours != "" {
+		flags = flags.With("--hours %s", r.Hours)
+	}
+	return flags
 }
 
 // rulesAnew are the commands for grants and denies whose action has another name with the successor, unless they have been given.
@@ -263,11 +278,11 @@ func (p *planner) rulesAnew(k *vaultpb.Key, m *move) (denies, grants []string) {
 			}) {
 				continue
 			}
-			rule := fmt.Sprintf("'%s' %s %s%s", strings.ReplaceAll(string(g.Who), "'", `'\''`), next.Verb(), m.NewName, g.Conditions())
+			rule := suggest.Args("%s %s %s %s", g.Who, next.Verb(), m.NewName, conditionFlags(g.Rule))
 			if g.Deny {
-				denies = append(denies, "conclave deny "+rule)
+				denies = append(denies, suggest.Command("conclave deny %s", rule))
 			} else {
-				grants = append(grants, "conclave grant "+rule)
+				grants = append(grants, suggest.Command("conclave grant %s", rule))
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 const defaultAPIPort, defaultClusterPort, defaultGossipPort = "7443", "7444", "7445"
@@ -110,7 +111,8 @@ func chooseAddress(local []netip.Prefix, peer netip.Addr) (string, error) {
 			return found[0], nil
 		}
 		if len(found) > 1 {
-			return "", cli.BadArgument("this machine has several addresses: "+strings.Join(found, ", "), "choose one: --api "+found[0])
+			return "", cli.BadArgument("this machine has several addresses: "+strings.Join(found, ", "),
+				"choose one: "+suggest.Command("--api %s", found[0]))
 		}
 	}
 	return "", cli.BadArgument("this machine has no address that others can reach", "for a cluster on one machine: --api 127.0.0.1")

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -77,7 +78,7 @@ func (d *draftFlags) startCommand() string {
 	if d.packaged() {
 		return "sudo systemctl enable --now conclave"
 	}
-	return "conclave server --config " + d.path()
+	return suggest.Command("conclave server --config %s", d.path())
 }
 
 // load returns the node's settings, after writing them if the file does not exist. An existing file is never changed.
@@ -89,7 +90,8 @@ func (d *draftFlags) load(cmd *cobra.Command) (config.Config, error) {
 		err = d.matchesFile()
 	}
 	if d.packaged() && errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w; run this as the service's user (sudo -u conclave %s), or name another file with --config", err, cmd.CommandPath())
+		err = fmt.Errorf("%w; run this as the service's user (%s), or name another file with --config", err,
+			suggest.Command("sudo -u conclave %s", suggest.Words(strings.Fields(cmd.CommandPath())...)))
 	}
 	if err != nil {
 		return config.Config{}, err

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -59,8 +60,9 @@ func initTokenCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: conclave init --config %s --out DIR\n"+
-				"on any other with: conclave join --config %s\n", cfg.HSM.PKCS11.Token, file, file)
+			fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: %s\non any other "+
+				"with: %s\n", cfg.HSM.PKCS11.Token, suggest.Command("conclave init --config %s --out DIR", file),
+				suggest.Command("conclave join --config %s", file))
 			return nil
 		},
 	}
@@ -157,7 +159,8 @@ func advised(cfg config.Config, file string, err error) error {
 	case errors.Is(err, softfile.ErrInUse):
 		return fmt.Errorf("%w: by the node, which is starting or stopping, or by another program; try again when it is done", err)
 	case errors.Is(err, fs.ErrNotExist) && cfg.HSM.Type == config.PKCS11Type:
-		return fmt.Errorf("%w; correct hsm.pkcs11 of %s, or make the token: conclave hsm init --config %s", err, file, file)
+		return fmt.Errorf("%w; correct hsm.pkcs11 of %s, or make the token: %s", err, file,
+			suggest.Command("conclave hsm init --config %s", file))
 	}
 	return err
 }
@@ -188,8 +191,8 @@ func probeCommand(env *cli.Env) *cobra.Command {
 				err = printReport(env, p, err)
 			}
 			if errors.Is(err, softfile.ErrInUse) {
-				return fmt.Errorf("%w; the embedded token can be probed only while the node is stopped. "+
-					"To check a running node, run: conclave doctor --config %s", err, file)
+				return fmt.Errorf("%w; the embedded token can be probed only while the node is stopped. To check a running node, run: %s",
+					err, suggest.Command("conclave doctor --config %s", file))
 			}
 			if err != nil || report {
 				return advised(cfg, file, err)

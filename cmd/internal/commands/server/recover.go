@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -77,7 +78,7 @@ See conclave help entry-panics.`,
 				}
 				request, err := s.AskCustodians(cmd.Context(), reason, complete, out, narrate.To(stderr))
 				if err == nil {
-					narrate.Request(stderr, request, out, "recover")
+					narrate.Request(stderr, request, out, suggest.Args("recover"))
 				}
 				return err
 			})

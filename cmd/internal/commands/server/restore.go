@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
@@ -112,9 +113,9 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			r.LogKeys = keys
 			switch {
 			case len(answers) == 0:
-				next := "restore BACKUP"
+				next := suggest.Args("restore BACKUP")
 				if rehearse {
-					next += " --rehearse"
+					next = next.With("--rehearse")
 				}
 				var request epoch.Request
 				if request, err = r.Request(reason, complete, rehearse, out); err == nil {

@@ -138,7 +138,8 @@ func addressCommand(e *cli.Env) *cobra.Command {
 				return cli.BadArgument("wallet "+name+" has a single key, and so no xpub", "")
 			case !xpub && reply.GetAddress() == "":
 				return kind.New(kind.KeyState, "wallet "+name+" has no addresses until its rules have a descriptor",
-					map[string]string{kind.MetaTry: "conclave wallet address " + name + " --xpub, which prints its key for the descriptor"})
+					map[string]string{kind.MetaTry: suggest.Command("conclave wallet address %s --xpub", name) +
+						", which prints its key for the descriptor"})
 			case descriptor && len(reply.GetDescriptors()) == 0:
 				return cli.BadArgument("only a Bitcoin wallet has output descriptors", "")
 			case xpub:

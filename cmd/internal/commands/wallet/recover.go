@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -90,7 +91,7 @@ func (f recoverFlags) run(e *cli.Env, cmd *cobra.Command, file string, wallets [
 	if len(f.answers) == 0 {
 		request, err := r.RequestWallets(names, f.reason, f.out)
 		if err == nil {
-			narrate.Request(cmd.ErrOrStderr(), request, f.out, "wallet recover BACKUP NAME… --out FILE")
+			narrate.Request(cmd.ErrOrStderr(), request, f.out, suggest.Args("wallet recover BACKUP NAME… --out FILE"))
 		}
 		return err
 	}

@@ -176,7 +176,8 @@ func checkCommand(e *cli.Env) *cobra.Command {
 			warn(e, reply.GetWarnings())
 			switch reply.GetDecision() {
 			case "refused":
-				return kind.New(kind.Denied, reply.GetReason(), map[string]string{kind.MetaTry: "conclave wallet rules " + name})
+				return kind.New(kind.Denied, reply.GetReason(),
+					map[string]string{kind.MetaTry: suggest.Command("conclave wallet rules %s", name)})
 			case "needs-approval":
 				const try = "conclave wallet sign, which opens a request unless you have one"
 				return kind.New(kind.NeedsApproval, reply.GetReason(), map[string]string{kind.MetaTry: try})

@@ -107,7 +107,7 @@ func dropped(w io.Writer, entries recovery.Dropped) {
 }
 
 // Request says what to do with the request in the file out. command takes the answers.
-func Request(w io.Writer, r epoch.Request, out, command string) {
+func Request(w io.Writer, r epoch.Request, out string, command suggest.Part) {
 	var names []string
 	for _, c := range r.Roster().Custodians {
 		names = append(names, string(c.Name))
@@ -115,9 +115,9 @@ func Request(w io.Writer, r epoch.Request, out, command string) {
 	say(w, "\n%s", strings.TrimSpace(cli.Fit(w, r.Describe())))
 	say(w, "\n%s", cli.Fit(w, fmt.Sprintf("Send %s to the custodians (%s); %d of them must answer:", out, strings.Join(names, ", "),
 		r.Roster().Threshold)))
-	say(w, "  conclave custodian answer %s --identity FILE --out FILE", filepath.Base(out))
+	say(w, "  %s", suggest.Command("conclave custodian answer %s --identity FILE --out FILE", filepath.Base(out)))
 	say(w, "Read them these verification words by telephone:\n%s", r.Words())
-	say(w, "%s", cli.Fit(w, fmt.Sprintf("Then: conclave %s --config FILE --answer FILE …", command)))
+	say(w, "Then: %s", suggest.Command("conclave %s --config FILE --answer FILE …", command))
 }
 
 // Next says what is to be done when an epoch has begun.
