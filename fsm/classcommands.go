@@ -295,8 +295,8 @@ func (c DeleteClass) apply(x *execution) error {
 		return refuse(CodeConflict, "%d keys are in class %s: move them to another class first (conclave key set-class)", n, c.Name)
 	}
 	if n := len(x.state.Access().naming(func(g *Grant) bool { return g.Scope == ScopeOfClass(c.Name) })); n > 0 {
-		return refuse(CodeConflict, "%d grants name class %s, and would apply to a later class with that name: "+
-			"remove them first (conclave grant list --path class:%[2]s)", n, c.Name)
+		return refuse(CodeConflict, "%d grants name class %s, and would apply to a later class with that name: remove them first (%s)",
+			n, c.Name, suggest.Command("conclave grant list --path class:%s", c.Name))
 	}
 	if err := x.demand(class.Name, x.deed.Action); err != nil {
 		return err

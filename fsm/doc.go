@@ -31,10 +31,12 @@
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,
 //	                       spends, walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop,
 //	                       allowances, amount, addresslists, addresslistcommands, walletagain, walletdestination, walletdifference,
-//	                       walletmultisig
+//	                       walletmultisig, walletwarnings
 //	misuse                 misuse, misuselimits, decoy
-//	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey
-//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, terms, walletterms, requestnotes
+//	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey,
+//	                       bindbyname
+//	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, terms, walletterms, requestnotes,
+//	                       requestreason
 //	passkeys               passkey, passkeyapproval
 //	nodes                  nodes, capability, serving, authority, restart, view, leaselength
 //	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master, postquantum

@@ -16,7 +16,7 @@ import (
 // hole stands for a value in a text: a formatting verb, or an operand of + that is not a literal.
 const hole = "•"
 
-const programs = "conclave|openssl|chmod|chown|install -d|mkdir|mv|rm|cp|sudo|systemctl|ssh-keygen|gpg|curl|kubectl"
+const programs = "conclave|openssl|chmod|chown|install -d|mkdir|mv|rm|cp|runuser|sudo|systemctl|ssh-keygen|gpg|curl|kubectl"
 
 var (
 	formatVerb = regexp.MustCompile(`%[-+#.\d\[\]]*[a-z]`)

@@ -29,9 +29,10 @@ var words = template.FuncMap{
 	"to": to, "due": due, "troubled": troubled, "date": date, "when": when,
 	"span": plain.Roughly, "number": plain.Number[uint64], "size": plain.Size,
 	"tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
-	"who":  func(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) },
-	"join": func(all []string) string { return strings.Join(all, ", ") },
-	"past": func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
+	"who":     func(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) },
+	"command": suggest.Command,
+	"join":    func(all []string) string { return strings.Join(all, ", ") },
+	"past":    func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
 	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
 	"place": advice.Place,

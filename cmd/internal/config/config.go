@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
@@ -332,7 +333,7 @@ func checkOwner(dir string, uid uint32) error {
 		name = u.Username
 	}
 	return fmt.Errorf("%s belongs to the user %s, who could not read what root writes there; "+
-		"run the command as that user: runuser -u %s -- conclave …", dir, name, name)
+		"run the command as that user: %s", dir, name, suggest.Command("runuser -u %s -- conclave …", name))
 }
 
 // Parse is strict: an unknown field is an error that names its line.

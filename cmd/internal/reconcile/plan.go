@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -227,8 +228,8 @@ func ours(path string) error {
 		return err
 	}
 	if s, _ := system.InodeOf(info); s.UID != os.Geteuid() {
-		return fmt.Errorf("%s belongs to user %d, and this is user %d; run this as the user who runs the node: sudo -u '#%d' conclave …",
-			path, s.UID, os.Geteuid(), s.UID)
+		return fmt.Errorf("%s belongs to user %d, and this is user %d; run this as the user who runs the node: %s",
+			path, s.UID, os.Geteuid(), suggest.Command("sudo -u #%d conclave …", s.UID))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -204,8 +205,8 @@ func tokenRevoke(e *cli.Env) *cobra.Command {
 				e.Say("reached 1 token")
 			}
 			if t := reply.GetToken(); t.GetRole() == string(fsm.RoleAdministrator) {
-				e.Say("warning: changes made with the token stay in force, such as new users of keys: "+
-					"conclave log list --actor administrator/%s --since %s", t.GetName(), plain.Stamp(t.GetCreatedAt().AsTime()))
+				e.Say("warning: changes made with the token stay in force, such as new users of keys: %s",
+					suggest.Command("conclave log list --actor administrator/%s --since %s", t.GetName(), plain.Stamp(t.GetCreatedAt().AsTime())))
 			}
 			return e.Print(tokenObject(reply))
 		}),

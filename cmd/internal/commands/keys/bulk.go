@@ -345,7 +345,7 @@ func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {
 		return cmp.Or(j.note(*o), err)
 	})
 	shown := showResults(b.env, results)
-	return cmp.Or(b.SumUp(results, err, "conclave bulk continue "+j.file.Name()), shown)
+	return cmp.Or(b.SumUp(results, err, suggest.Command("conclave bulk continue %s", j.file.Name())), shown)
 }
 
 // change does the job for one key. request is the id under which an earlier run asked for its rotation.

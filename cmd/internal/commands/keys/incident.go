@@ -186,8 +186,8 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 // await waits until the steps are in force on every node, and notes that.
 func (in *response) await(ctx context.Context) error {
 	if err := keybatch.AwaitForce(ctx, in.client, in.key); err != nil {
-		in.env.Say("the steps have been taken: conclave key show %s shows when they are in force. Another run with --reason would record the "+
-			"new version as compromised too", in.key.GetName())
+		in.env.Say("the steps have been taken: %s shows when they are in force. Another run with --reason would record the "+
+			"new version as compromised too", suggest.Command("conclave key show %s", in.key.GetName()))
 		return err
 	}
 	for _, step := range in.steps {
