@@ -133,6 +133,7 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 	c := SignTransfer{Name: w.Key, ID: t.ID, Fee: UnitsOf(Decimal(t.MaxFee).units(chain.coin().Decimals)), Transfer: Transfer{
 		Kind: t.Kind, ChainID: t.ChainID, From: t.From, Contract: t.Contract, Method: t.Method, Withdrawal: t.Withdrawal,
 	}}
+	c.Validity = t.Validity
 	if nonce, err := strconv.ParseUint(t.Nonce, 10, 64); err == nil && chain.family.exclusion == byNonce {
 		c.Nonce, c.Consumes = &nonce, []string{ConsumedNonce(t.ChainID, t.From, nonce)}
 	}

@@ -33,6 +33,9 @@ type decision struct {
 	routine  bool        // see Assessment
 	crowded  bool        // its spend has no room for another transfer
 
+	duplicate *withdrawal // the id for which byWithdrawal has refused
+	oversized error       // set if the transaction would exceed a limit even in an empty window
+
 	accepted map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
 
 	approval string // why the wallet's approvers must agree; empty: they need not
@@ -61,37 +64,58 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if len(c.Transfer.Payments) > 1 && len(d.detail()) > maxRestriction {
 		return d, invalid("the transaction's payments do not fit into one event of the lifecycle log: split it into several")
 	}
-	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
-		return d, refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
-			c.Name, clip(by.Reason))
-	}
-	if p := ws.state.Permit(op, d.key, d.key.PrimaryVersion(), ""); !p.Allowed {
-		return d, refuse(p.Code, "wallet %s: %s", c.Name, p.Message)
-	}
-	if ws.Held(d.wallet) {
-		return d, refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent "+
-			"last is not known: compare its history with the chain, and have its approvers release it (%s)", c.Name,
-			suggest.Command("conclave wallet release %s", c.Name))
-	}
-	if d.wallet.AwaitsDescriptor() {
-		return d, refuse(CodeState, "%s", d.wallet.WhyIncomplete())
-	}
-	addresses := d.wallet.Rules.Addresses
-	if d.wallet.RescueAt(ws.state.now) != nil {
-		addresses = d.wallet.Range()
-	}
-	if d.wallet.Account.HD() && c.Address >= addresses {
-		return d, d.forbid("address %d is outside its range of %d addresses", c.Address, addresses)
+	if err := firstRefusal(d.byState, d.byRange); err != nil {
+		return d, err
 	}
 	if op == OpSignRescue {
 		return d, cmp.Or(d.byRescue(), d.byWithdrawal())
 	}
-	for _, step := range []func() error{d.byStop, d.byKind, d.byDenyLists, d.byChange, d.byLimits, d.byWithdrawal, d.byRoom} {
+	err = firstRefusal(d.byStop, d.byRules, d.byWithdrawal, d.byRoom) // replay fixes this order; callers get that of Assessment.classify
+	return d, err
+}
+
+func firstRefusal(steps ...func() error) error {
+	for _, step := range steps {
 		if err := step(); err != nil {
-			return d, err
+			return err
 		}
 	}
-	return d, nil
+	return nil
+}
+
+// byState refuses while the wallet signs nothing at all.
+func (d *decision) byState() error {
+	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
+		return refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
+			d.Name, clip(by.Reason))
+	}
+	if p := d.state.Permit(d.op, d.key, d.key.PrimaryVersion(), ""); !p.Allowed {
+		return refuse(p.Code, "wallet %s: %s", d.Name, p.Message)
+	}
+	if d.state.Wallets().Held(d.wallet) {
+		return refuse(CodeState, "wallet %s is held since the cluster was restored or recovered, because what it spent last is not known: "+
+			"compare its history with the chain, and have its approvers release it (%s)", d.Name,
+			suggest.Command("conclave wallet release %s", d.Name))
+	}
+	if d.wallet.AwaitsDescriptor() {
+		return refuse(CodeState, "%s", d.wallet.WhyIncomplete())
+	}
+	return nil
+}
+
+func (d *decision) byRange() error {
+	addresses := d.wallet.Rules.Addresses
+	if d.wallet.RescueAt(d.state.now) != nil {
+		addresses = d.wallet.Range()
+	}
+	if d.wallet.Account.HD() && d.Address >= addresses {
+		return d.forbid("address %d is outside its range of %d addresses", d.Address, addresses)
+	}
+	return nil
+}
+
+func (d *decision) byRules() error {
+	return firstRefusal(d.byKind, d.byDenyLists, d.byChange, d.byLimits)
 }
 
 // prepare works out what the transaction would add to the state.
@@ -272,9 +296,12 @@ type Assessment struct {
 	Result   Result     // CodeOK, or the refusal
 	Approval string     // why approvers must agree first; empty: they need not
 	Limits   []LimitUse // that it counts against, as they would be afterwards
-	// Routine: the refusal is no sign of misuse. Any customer can reach a limit for one destination, and without a nonce, a correct
-	// client can find that its withdrawal id or its bytes were signed already.
+	// Routine: the refusal is no sign of misuse. Any customer can reach a limit for one destination, and a correct client can find
+	// that its withdrawal or its bytes were signed already.
 	Routine bool
+	// Refusal classifies a Result that is not CodeOK. Duplicate is the withdrawal id that caused it, if one did. Only Vet sets them.
+	Refusal   RefusalClass
+	Duplicate string
 	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.
 	Supersedes []string
 	decision   decision

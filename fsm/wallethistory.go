@@ -135,6 +135,10 @@ func (d *decision) detail() string {
 	if level3 {
 		add("owner", t.Owner())
 	}
+	if at := d.Validity.Expiration; !at.IsZero() {
+		add("expiration", stamp(at))
+	}
+	add("blockhash", d.Validity.Blockhash)
 	add("memo", hex.EncodeToString([]byte(t.Memo)))
 	if to, coin := t.Delegation.To, d.chain.coin(); to != "" {
 		add("staked", string(decimalOf(t.Delegation.Staked.Int(), coin.Decimals))+","+coin.Symbol+","+to)
@@ -165,6 +169,7 @@ type SignedTransaction struct {
 
 	Memo       string
 	Delegation *SignedPayment // its amount is what is staked
+	Validity   Validity
 }
 
 // SignedPayment is a payment in a wallet's history.
@@ -202,6 +207,7 @@ func ReadSigned(e Event) SignedTransaction {
 	t.Contract, t.Method, t.Withdrawal, t.Replaces = fields["contract"], fields["method"], fields["withdrawal"], fields["replaces"]
 	memo, _ := hex.DecodeString(fields["memo"]) // detail wrote it
 	t.Approved, t.Owner, t.Memo = fields["approved"] != "", fields["owner"], string(memo)
+	t.Validity = readValidity(fields)
 	return t
 }
 

@@ -122,8 +122,12 @@ func (t *tally) checkParts(l *Limit, id string) {
 }
 
 func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error {
-	return refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
+	err := refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
 		t.Name, a.format(t.own[id]), what, decimalOf(t.state.windows.total(id), a.Decimals), limit, t.wallet.Rules.Period)
+	if t.oversized == nil && limit.exceededBy(t.own[id], a.Decimals) && !t.wayOut() {
+		t.oversized = fmt.Errorf("%w; this amount alone is above the limit, so waiting does not help", err)
+	}
+	return err
 }
 
 // bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs

@@ -25,6 +25,7 @@ type SignTransfer struct {
 	Coins         Coins          `cbor:"12,keyasint,omitzero" level:"3"`
 	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // of a permit: see Allowance
 
+	Validity Validity `cbor:"20,keyasint,omitzero" level:"4"`
 	Warnings []string `cbor:"60,keyasint,omitempty" level:"4"` // for the request that it opens: see Wallets.Warn
 }
 
@@ -86,7 +87,7 @@ func (c *SignTransfer) check(payable func(string) bool) error {
 	malformed := func(consumed string) bool { return !isWord(consumed, maxDestination) }
 	if len(c.Consumes) == 0 || len(c.Consumes) > maxInputs || slices.ContainsFunc(c.Consumes, malformed) || !c.Fee.valid() ||
 		c.Fee != "" && c.Size == 0 || c.ID != "" && !isWord(c.ID, maxShort) || c.Coins.malformed() || !c.Expires.inCalendar() ||
-		len(c.Confirmations) != 0 && len(c.Confirmations) != len(c.Transfer.Payments) {
+		c.Validity.malformed() || len(c.Confirmations) != 0 && len(c.Confirmations) != len(c.Transfer.Payments) {
 		return invalid("the decoded transaction is malformed")
 	}
 	if c.Confirmation.malformed() || slices.ContainsFunc(c.Confirmations, Confirmation.malformed) {

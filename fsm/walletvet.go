@@ -5,10 +5,20 @@ import (
 	"fmt"
 )
 
-// Vet is Assess for a node that is about to propose the command for an identity. Below WayOutLevel it makes up for Apply as far as a
-// proposer can: it may change c, and it names the requests that must be withdrawn first. It cannot see the entries that are
-// committed between this state and the command.
+// Vet is Assess for a node that is about to propose the command for an identity. It allows what Apply allows, but of several refusals
+// it reports the final one. It may change c to fit the cluster's feature level. It cannot see the entries that are committed between
+// this state and the command.
 func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
+	c.Validity = c.Validity.recordedAt(ws.state.FeatureLevel())
+	a := ws.assessForLevel(c, op, by)
+	if a.Result.Code != CodeOK {
+		a.classify()
+	}
+	return a
+}
+
+// assessForLevel makes up for Apply below WayOutLevel, as far as a proposer can. It names the requests that must be withdrawn first.
+func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessment {
 	if ws.state.FeatureLevel() >= WayOutLevel {
 		return ws.Assess(c, op, by)
 	}

@@ -15,7 +15,7 @@ import (
 const keptConsumed = 4
 
 // withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
-// Without a nonce it is kept that long in any case, because its transaction can be valid for a day.
+// Without a nonce it is kept that long in any case, because its transaction can be valid for a day, or until its Validity ends.
 type withdrawal struct {
 	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
@@ -98,13 +98,31 @@ func errWithdrawalID() error {
 	return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
 }
 
-// bindWithdrawals ties the transaction's ids to the spend that it has joined at a time. Accepted is as in decision.
-func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, accepted map[string]Time) {
+// rememberedUntil is when the cluster forgets the withdrawal ids of a transaction that is signed at the given time.
+func (c *SignTransfer) rememberedUntil(w *Wallet, at Time) Time {
 	until := at.Add(w.Rules.Period)
 	signed := func(c Confirmation) bool { return len(c.Signature) > 0 }
 	if signed(c.Confirmation) || slices.ContainsFunc(c.Confirmations, signed) || !w.Account.Chain.Replaces() {
 		until = max(until, at.Add(clockGrace+ConfirmationLife)) // until every confirmation that was issued for it so far has expired
 	}
+	if expiration := c.Validity.Expiration; !expiration.IsZero() {
+		until = max(until, min(expiration, at.Add(maxValidity)).Add(clockGrace))
+	}
+	return until
+}
+
+// RememberedUntil is when the cluster would forget the withdrawal ids of an allowed transaction; zero if it has none.
+func (a Assessment) RememberedUntil() Time {
+	d := &a.decision
+	if a.Result.Code != CodeOK || len(d.Transfer.withdrawals()) == 0 {
+		return 0
+	}
+	return d.rememberedUntil(d.wallet, d.state.now)
+}
+
+// bindWithdrawals ties the transaction's ids to the spend that it has joined at a time. Accepted is as in decision.
+func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, accepted map[string]Time) {
+	until := c.rememberedUntil(w, at)
 	for _, id := range c.Transfer.withdrawals() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
 		if s.FeatureLevel() >= WayOutLevel {
@@ -136,10 +154,11 @@ func (d *decision) byWithdrawal() error {
 		case len(d.consumes) > 0:
 			d.revives = used.Last
 		case d.chain.family.exclusion == byBytes:
-			d.routine = true
+			d.routine, d.duplicate = true, used
 			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both: "+
 				"once that one has expired without being executed, use a new withdrawal id", used.ID)
 		default:
+			d.duplicate = used
 			return d.forbid("withdrawal %s was signed already, with another nonce or other inputs", used.ID)
 		}
 	}

@@ -138,6 +138,7 @@ func (s walletsServer) CheckTransaction(ctx context.Context, r *vaultpb.SignTran
 		reply := &vaultpb.CheckTransactionReply{
 			Decision: "allowed", Transfer: e.Words, Limits: each(e.Limits, limitUseToPB), ConfirmationText: e.ConfirmationText, Index: e.Index,
 			MaxFee: e.Fee, ExpiresAt: expiration(e.Expiration), Warnings: e.Warnings,
+			Refusal: string(e.Next.Class), SignedWithdrawal: e.Next.SignedWithdrawal, SignedTransaction: e.Next.SignedTransaction,
 		}
 		switch {
 		case e.Refusal != "":

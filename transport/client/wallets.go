@@ -14,8 +14,9 @@ import (
 
 // Wallets signs transactions under the rules of existing wallets. Get one from [Client.Wallets].
 //
-// If a transaction needs approval, the error is kind.NeedsApproval, and kind.Metadata(err)[kind.MetaRequest] is the request's id. Repeat
-// the call once it is approved, with any nonce. After a rejection, that opens a new request.
+// If a wallet does not sign, [WalletRefusalOf] tells you what to do. If a transaction needs approval, the error is kind.NeedsApproval.
+// Repeat the call once the request is approved, with any nonce, or on Tron and Solana with a fresh block. After a rejection, that opens
+// a new request.
 // For typed data, contract creation or a second service's confirmation, use [Client.SignTransaction].
 type Wallets struct{ client *Client }
 
@@ -65,6 +66,28 @@ type SignedTransaction struct {
 	ID   string // Ethereum's transaction hash, or Bitcoin's txid
 	Raw  []byte // empty while the PSBT of a multisig wallet needs more signers
 	PSBT []byte // Bitcoin only: with the signatures added
+	// Warnings say, for example, that another transfer has the same nonce. Read them before you broadcast.
+	Warnings []string
+}
+
+// WalletRefusal says what to do about a transaction that a wallet has not signed.
+type WalletRefusal struct {
+	// Class is kind.RefusalSignedAlready, kind.RefusalLater or kind.RefusalNever. It is empty if the error is no decision of the wallet,
+	// or comes from a node before release 0.5. The transaction may then have been signed, so keep its nonce, inputs or bytes.
+	Class   string
+	Request string // the request for approval to wait for, if any
+	// SignedWithdrawal is a withdrawal id in the call that the wallet has signed before, and SignedTransaction is the id of its latest
+	// transaction. The chain may execute that transaction, whatever the class is.
+	SignedWithdrawal, SignedTransaction string
+}
+
+// WalletRefusalOf reads the error of [Client.SignTransaction], or of a signing method of [Wallets].
+func WalletRefusalOf(err error) WalletRefusal {
+	meta := kind.Metadata(err)
+	return WalletRefusal{
+		Class: meta[kind.MetaRefusal], Request: meta[kind.MetaRequest],
+		SignedWithdrawal: meta[kind.MetaSignedWithdrawal], SignedTransaction: meta[kind.MetaSignedTransaction],
+	}
 }
 
 // Get describes a wallet, and what is left of its limits.
@@ -114,7 +137,7 @@ func (w Wallets) SignMessage(ctx context.Context, name, message string) ([]byte,
 
 func (w Wallets) sign(ctx context.Context, req *vaultpb.SignTransactionRequest) (SignedTransaction, error) {
 	reply, err := w.client.SignTransaction(ctx, req)
-	return SignedTransaction{ID: reply.GetId(), Raw: reply.GetTransaction(), PSBT: reply.GetPsbt()}, err
+	return SignedTransaction{ID: reply.GetId(), Raw: reply.GetTransaction(), PSBT: reply.GetPsbt(), Warnings: reply.GetWarnings()}, err
 }
 
 // encode returns the JSON object of eth_signTransaction. The node validates it.

@@ -91,6 +91,7 @@ func (d *door) explain(err error) error {
 		return err
 	}
 	meta := map[string]string{kind.MetaNode: d.node}
+	addWalletRefusal(meta, err)
 	var pending *control.PendingError
 	var refused *control.Refused
 	switch {
@@ -146,6 +147,22 @@ func addFacts(meta map[string]string, k kind.Kind, err error) {
 		meta[kind.MetaCause], meta[kind.MetaPeer] = "unreachable", string(silent.Node)
 	} else if name := control.NameOf(err); name != "" {
 		meta[kind.MetaCause] = name
+	}
+}
+
+// addWalletRefusal adds the fields by which a program decides what to do about a transaction that a wallet has not signed.
+func addWalletRefusal(meta map[string]string, err error) {
+	refusal, is := errors.AsType[*control.WalletError](err)
+	if !is {
+		return
+	}
+	for name, value := range map[string]string{
+		kind.MetaRefusal: string(refusal.Class), kind.MetaTry: refusal.Advice,
+		kind.MetaSignedWithdrawal: refusal.SignedWithdrawal, kind.MetaSignedTransaction: refusal.SignedTransaction,
+	} {
+		if value != "" {
+			meta[name] = value
+		}
 	}
 }
 

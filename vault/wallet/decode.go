@@ -58,6 +58,7 @@ func (a account) decode(name fsm.KeyName, r Request) (chain.Decoded, error) {
 		d.Command.Consumes = []string{digestOf(d.Inputs)}
 	}
 	d.Command.Name, d.Command.Transfer.Withdrawal, d.Command.Confirmation = name, r.Withdrawal, r.Confirmation
+	d.Command.Validity = fsm.Validity{Expiration: d.Expiration, Blockhash: d.Blockhash}
 	if err != nil {
 		return chain.Decoded{}, explained(err)
 	}

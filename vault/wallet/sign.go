@@ -20,14 +20,20 @@ const maxTries = 3
 // clockSkew is how far the cluster's time may differ from a chain's.
 const clockSkew = time.Minute
 
+// errRebuild refuses to spend an approval on a transaction that the chain would not accept now.
+var errRebuild = errors.New("build it again, and the approval will cover the new transaction")
+
 // job is a decoded request, and what the rules of one state say of it.
 type job struct {
 	chain.Decoded
+	account    account
 	state      *fsm.State
 	use        guard.Request
 	assessment fsm.Assessment
 	untimely   string // why the chain would not accept the transaction now; empty: it would
 }
+
+func (j job) decoded() bool { return j.Command.Transfer.Kind != "" }
 
 // prepare authorises an action on the request's wallet, and decodes and assesses the request. If it fails after the wallet was found,
 // the job still has its use.
@@ -45,22 +51,23 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if err := explained(r.Check()); err != nil {
 		return j, err
 	}
+	j.state, j.use.Name = s, name
 	if w.AwaitsDescriptor() {
 		return j, &control.Refused{Code: fsm.CodeState, Message: w.WhyIncomplete()}
 	}
-	j.state, j.use = s, guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Decided()}
-	a, err := k.account(w)
-	if err != nil {
+	j.use = guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Decided()}
+	if j.account, err = k.account(w); err != nil {
 		return j, err
 	}
 	r.Rules, r.Rescue = &w.Rules, j.use.Op == fsm.OpSignRescue
-	if j.Decoded, err = a.decode(name, r); err != nil {
+	if j.Decoded, err = j.account.decode(name, r); err != nil {
 		return j, err
 	}
 	if j.HasID != nil {
 		s.Wallets().Rejoin(&j.Command, j.HasID)
 	}
 	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
+	j.Warnings = append(j.Warnings, j.retryWarnings()...)
 	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
 	j.untimely = j.judgeExpiration(max(s.Time(), fsm.TimeOf(now)))
 	return j, control.Refusal(s.Admits(j.Command.Command(j.use.Op)))
@@ -122,16 +129,21 @@ func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job,
 	if j, err = k.prepare(s, c, fsm.OpSignTransfer, r); err != nil {
 		return j, err
 	}
+	return j, j.admissible()
+}
+
+// admissible returns nil if the job's entry would be signed, or would open or close a request.
+func (j job) admissible() error {
 	if err := control.Refusal(j.assessment.Result); err != nil || j.assessment.Approval == "" {
-		return j, err
+		return err
 	}
-	switch result, logged := s.Preview(j.entry(c)); {
+	switch result, logged := j.state.Preview(j.entry(j.use.Caller)); {
 	case !logged: // its request is open already, and still waits
-		return j, control.Refusal(result)
+		return control.Refusal(result)
 	case result.Code == fsm.CodeOK && j.untimely != "": // a caller who repeats the command that opened the request
-		return j, invalid("%s: build it again, and the approval will cover the new transaction", j.untimely)
+		return invalid("%s: %w", j.untimely, errRebuild)
 	}
-	return j, nil
+	return nil
 }
 
 // Sign signs what the wallet's rules allow. It returns the signature only when what it can spend is committed. A caller who gets no
@@ -144,8 +156,12 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 		if k.noteSender(ctx, r, j); err != nil {
 			return Signed{}, withWarnings(k.refused(ctx, j, r, err), j.warnings)
 		}
-		if signed, err = k.sign(ctx, j); !errors.Is(err, guard.ErrRulesChanged) {
-			return signed, withWarnings(err, j.warnings)
+		signed, err = k.sign(ctx, j)
+		if errors.As(err, new(*control.Refused)) {
+			return Signed{}, withWarnings(k.refusedAtCommit(ctx, j, r, err), j.warnings)
+		}
+		if !errors.Is(err, guard.ErrRulesChanged) {
+			break
 		}
 	}
 	return signed, err
@@ -193,8 +209,9 @@ func (k *Keeper) withdraw(ctx context.Context, j job) error {
 
 // Explanation is what Sign would do with a request.
 type Explanation struct {
-	Refusal          string // empty: the rules allow it
-	Approval         string // why approvers must agree; empty: they need not, or have done so
+	Refusal          string                // empty: the rules allow it
+	Next             control.WalletRefusal // what Sign would tell the caller to do; zero if it would sign
+	Approval         string                // why approvers must agree; empty: they need not, or have done so
 	Words            []string
 	Fee              string   // the most that this transaction pays, with its unit
 	Expiration       fsm.Time // as in chain.Decoded
@@ -214,7 +231,7 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 	j, err := k.prepare(s, c, fsm.ReadKey, r)
 	k.noteSender(ctx, r, j)
 	if never, is := errors.AsType[*control.Refused](err); is {
-		return Explanation{Refusal: never.Message, Index: s.Applied()}, nil
+		return Explanation{Refusal: never.Message, Next: j.refusal(r, err), Index: s.Applied()}, nil
 	}
 	a := j.assessment
 	if err == nil && a.Result.Code == fsm.CodeInvalid {
@@ -228,9 +245,12 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, r Request) (Expl
 		ConfirmationText: confirmationText(s, &j.Command), Fee: a.Fee(), Expiration: j.Expiration, Warnings: j.warnings(),
 	}
 	if a.Approval == "" {
+		e.Next = j.refusal(r, control.Refusal(a.Result))
 		return e, nil
 	}
-	switch result, logged := s.Preview(j.entry(c)); {
+	result, logged := s.Preview(j.entry(c))
+	e.Next = j.refusal(r, control.Refusal(result))
+	switch {
 	case result.Code == fsm.CodeOK:
 		e.Approval, e.Warnings = "", append(e.Warnings, "your request for this transfer is approved, and signing uses that approval")
 	case result.Code == fsm.CodeNeedsApproval && !logged: // the caller's request is open already

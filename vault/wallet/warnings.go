@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -63,9 +62,10 @@ func withWarnings(err error, warnings func() []string) error {
 	if !is || waits.Code != fsm.CodeNeedsApproval {
 		return err
 	}
-	warned := *waits
-	warned.Message = strings.Join(append([]string{waits.Message}, warnings()...), "; warning: ")
-	return &warned
+	for _, warning := range warnings() {
+		err = fmt.Errorf("%w; warning: %s", err, warning)
+	}
+	return err
 }
 
 // doubt says why a payment to an address is probably lost, as the rest of a sentence about it; empty if nothing suggests that.

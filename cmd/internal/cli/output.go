@@ -293,8 +293,14 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 		text += what + ": "
 	}
 	e.sayWrapped(text + OneLine(err.Error()))
-	if id := kind.Metadata(err)[kind.MetaRequest]; id != "" && e.Flags.Field == "" && e.Structured() {
-		_ = e.Print(Object{{"request", id}}) // it has been said
+	var fields Object
+	for _, name := range []string{kind.MetaRequest, kind.MetaRefusal, kind.MetaSignedWithdrawal, kind.MetaSignedTransaction} {
+		if value := kind.Metadata(err)[name]; value != "" {
+			fields = fields.With(name, value)
+		}
+	}
+	if len(fields) > 0 && e.Flags.Field == "" && e.Structured() {
+		_ = e.Print(fields) // it has been said
 	}
 	if !e.started {
 		e.Say("  usage: %s", call(cmd))

@@ -15,6 +15,7 @@ import (
 	"github.com/ethereum/go-ethereum/rpc"
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -22,13 +23,13 @@ import (
 const (
 	// roundTimeout keeps a node that does not answer from stopping the service. A round can be interrupted anywhere.
 	roundTimeout = 5 * time.Minute
-	// limitPause is the number of blocks to wait when a limit is used up. The cluster records every refusal, so do not ask in each round.
+	// limitPause is the number of blocks to wait for a limit or a release. The cluster records every refusal, so do not ask in each round.
 	limitPause = 25
 )
 
 // store keeps the withdrawals. Implement it with your own database.
 type store interface {
-	// unfinished returns the withdrawals that are neither paid nor failed, the oldest first.
+	// unfinished returns the withdrawals that are not finished, the oldest first.
 	unfinished() ([]*withdrawal, error)
 	// save returns only when the withdrawal would survive a power failure.
 	save(*withdrawal) error
@@ -37,7 +38,6 @@ type store interface {
 // cluster is the part of Conclave's client.Client that the service uses.
 type cluster interface {
 	SignTransaction(context.Context, *vaultpb.SignTransactionRequest, ...grpc.CallOption) (*vaultpb.SignTransactionReply, error)
-	CheckTransaction(context.Context, *vaultpb.SignTransactionRequest, ...grpc.CallOption) (*vaultpb.CheckTransactionReply, error)
 	GetRequest(context.Context, *vaultpb.GetRequestRequest, ...grpc.CallOption) (*vaultpb.RequestReply, error)
 }
 
@@ -198,23 +198,19 @@ func (s *service) nextNonce(ctx context.Context) (uint64, error) {
 // sign asks for a withdrawal's first signature. The withdrawal keeps its nonce until the cluster has decided about it.
 func (s *service) sign(ctx context.Context, w *withdrawal, head *types.Header) error {
 	err := s.addTransaction(ctx, w, w.Terms, head)
-	k := kind.Of(err)
-	if k == kind.NeedsApproval { // an approval does not name a nonce, so the withdrawal can take any later one
+	switch refusal := client.WalletRefusalOf(err); {
+	case refusal.Class == kind.RefusalSignedAlready:
 		return s.update(w, func(w *withdrawal) {
-			w.State, w.Terms, w.Request, w.Note = queued, terms{}, kind.Metadata(err)[kind.MetaRequest], err.Error()
+			w.State, w.Terms, w.Note = duplicate, terms{}, "it was signed already, in transaction "+refusal.SignedTransaction
 		})
-	}
-	if k != kind.Denied && k != kind.Budget && k != kind.Limit {
-		return err
-	}
-	// These kinds can also mean that the service has lost its right to sign, or that a node is busy. A check asks only the rules.
-	check, checkErr := s.conclave.CheckTransaction(ctx, s.request(w, w.Terms))
-	switch {
-	case k == kind.Denied && check.GetDecision() == "refused":
-		return s.fail(w, check.GetReason())
-	case k != kind.Denied && checkErr == nil && check.GetDecision() != "allowed": // a limit is used up, or too many requests are open
-		return s.update(w, func(w *withdrawal) {
-			w.State, w.Terms, w.RetryAt, w.Note = queued, terms{}, head.Number.Uint64()+limitPause, err.Error()
+	case refusal.Class == kind.RefusalNever:
+		return s.fail(w, err.Error())
+	case refusal.Class == kind.RefusalLater && refusal.SignedWithdrawal == "": // otherwise a reply was lost, and the id has this nonce
+		return s.update(w, func(w *withdrawal) { // an approval does not name a nonce, so the withdrawal can take any later one
+			w.State, w.Terms, w.Request, w.Note = queued, terms{}, refusal.Request, err.Error()
+			if refusal.Request == "" {
+				w.RetryAt = head.Number.Uint64() + limitPause
+			}
 		})
 	}
 	return err
@@ -225,6 +221,9 @@ func (s *service) addTransaction(ctx context.Context, w *withdrawal, t terms, he
 	reply, err := s.conclave.SignTransaction(ctx, s.request(w, t))
 	if err != nil {
 		return err
+	}
+	for _, warning := range reply.GetWarnings() {
+		s.log.Warn("the cluster warns of a transaction", "id", w.ID, "warning", warning)
 	}
 	tx := new(types.Transaction)
 	if err := tx.UnmarshalBinary(reply.GetTransaction()); err != nil {

@@ -138,10 +138,11 @@ func TestAStoppedWalletFailsNoWithdrawal(t *testing.T) {
 		e.cluster.Run(t, commands[0])
 		e.order(first, customer, ether(1))
 		e.order(second, customer, ether(2))
-		if e.round() == nil {
+		if err := e.round(); i == 0 { // the wallet has answered, so the nonce is free
+			e.expect(first, queued, "is suspended")
+		} else if e.expect(first, signing, ""); err == nil {
 			t.Errorf("after %s, a round reports nothing", commands[0])
 		}
-		e.expect(first, signing, "")
 		e.expect(second, queued, "")
 		e.cluster.Run(t, commands[1])
 		e.finish(second, paid)
@@ -190,14 +191,14 @@ func TestAReorganisationPaysOnce(t *testing.T) {
 func TestALostDatabasePaysOnce(t *testing.T) {
 	t.Parallel()
 	e := newExchange(t)
-	e.order("old", customer, ether(1))
+	e.order("old", capped, ether(2))
 	e.finish("old", paid)
 	e.reopen("empty.db")
-	e.order("old", customer, ether(1))
+	e.order("old", capped, ether(2)) // it also exceeds the limit
 	e.order("new", customer, ether(2))
 	e.finish("new", paid)
-	e.expect("old", failed, "was signed already")
-	e.expectChain(2, balances{customer: 3})
+	e.expect("old", duplicate, "was signed already, in transaction 0x")
+	e.expectChain(2, balances{capped: 2, customer: 2})
 }
 
 func TestAWithdrawalWhoseNonceIsTakenGetsNoOther(t *testing.T) {
@@ -266,6 +267,12 @@ func TestALostSignatureKeepsItsNonce(t *testing.T) {
 	}
 	e.at = func(string) error { return nil }
 	e.approve("older")
+	e.cluster.Run(t, "conclave key suspend hot --reason test")
+	if e.round() == nil {
+		t.Error("a round reports nothing of the suspension")
+	}
+	e.expect("newer", signing, "")
+	e.cluster.Run(t, "conclave key resume hot --reason test")
 	e.finish("newer", paid)
 	e.finish("older", paid)
 	e.expectChain(2, balances{customer: 1, whale: 7})

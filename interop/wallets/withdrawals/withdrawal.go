@@ -19,8 +19,10 @@ const (
 	signing state = "signing" // it has a nonce, and the cluster may have signed it
 	sent    state = "sent"    // it has signed transactions, and the chain may have any of them
 	paid    state = "paid"    // one of them has succeeded in a finalised block
-	// failed means that the service has given up. It does not prove that the customer has nothing: the cluster also refuses an id that
-	// was paid before the database was lost. Read the note and the wallet's history before you refund or order again.
+	// duplicate means that the cluster has signed the withdrawal before, and the database has lost that. Look for the note's transaction.
+	duplicate state = "duplicate"
+	// failed means that the service has given up. It does not prove that the customer has nothing: read the note and the wallet's history
+	// before you refund or order again.
 	failed state = "failed"
 )
 
@@ -49,4 +51,6 @@ type terms struct {
 	FeeCap *big.Int `json:"fee_cap"`
 }
 
-func (w *withdrawal) finished() bool { return w.State == paid || w.State == failed }
+func (w *withdrawal) finished() bool {
+	return w.State == paid || w.State == duplicate || w.State == failed
+}

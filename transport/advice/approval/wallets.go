@@ -176,10 +176,21 @@ func (w *walletReport) signedBefore(c fsm.SignTransfer) []Fact {
 		what = "withdrawal " + id + ", " + what
 	}
 	if family := c.Terms.Family; family != "" && !family.Replaces() { // the families that Terms do not name have replacements
-		risk = "The chain can execute both: if this is a retry, check that the first has expired without being executed"
+		risk = "The chain can execute both: if this is a retry, check that the first has expired without being executed. " + validity(last)
 	}
 	return []Fact{{Name: SignedBefore, Warns: true,
 		Value: fmt.Sprintf("the wallet signed this same transfer on %s (%s). %s", plain.Date(last.GetTime().AsTime()), what, risk)}}
+}
+
+// validity says how to tell that a transaction without a nonce has expired.
+func validity(t *vaultpb.SignedTransaction) string {
+	switch {
+	case t.GetExpiresAt() != nil:
+		return "Its expiration is " + plain.Time(t.GetExpiresAt().AsTime())
+	case t.GetBlockhash() != "":
+		return "It expires with its blockhash, " + t.GetBlockhash()
+	}
+	return "The history does not have its expiration or blockhash"
 }
 
 // earlier is the latest payment to an address.

@@ -40,6 +40,9 @@ type Account interface {
 	Address(path string) (Address, error)
 	// Decode reads a request that has passed Request.Check. It computes what is signed from what it has decoded, and believes no claim.
 	Decode(Request) (Decoded, error)
+	// Intent returns a request's content without its block, nonce, inputs and fee, even if Decode refuses the request; nil if it cannot
+	// tell them apart. It only keeps a rebuilt transaction from counting as another refusal, and nothing is signed by it.
+	Intent(Request) []byte
 	// Recover writes out the raw private key during an offline recovery, and refuses a key of another account. A chain whose software
 	// imports single keys adds those at the paths. The caller wipes private.
 	Recover(private []byte, paths []hd.Path) (Secrets, error)

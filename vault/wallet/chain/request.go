@@ -67,6 +67,7 @@ type Decoded struct {
 	// Lifetime before that.
 	Expiration fsm.Time
 	Lifetime   time.Duration
+	Blockhash  string // of a transaction that expires with its recent block instead
 	// HasID reports whether Assemble would return this id. A retry after a restore is recognised by it. It may be nil for a transaction
 	// with a nonce.
 	HasID func(id string) bool

@@ -303,6 +303,7 @@ func FuzzDecodeSignsOnlyWhatItHasRead(f *testing.F) {
 	f.Add(withReadOnly(1, compile(legacy, nil, budget(1, 32<<10), budget(4, 1), pay(customer, 1).and(other))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, r := range []chain.Request{request(b), {Transaction: b}} {
+			account{own}.Intent(r) // it must not panic
 			d, err := account{own}.Decode(r)
 			if err != nil {
 				if errors.Is(err, ErrInvalid) == errors.Is(err, chain.ErrRefused) {

@@ -47,6 +47,10 @@ type message struct {
 	accounts     []address
 	instructions []instruction
 	priorityFee  uint64 // of version 1, in lamports
+
+	blockhash []byte
+	compiled  []compiled // the instructions as they are encoded
+	tables    []byte     // the encoded address lookup tables
 }
 
 type instruction struct {
@@ -120,15 +124,15 @@ func parseMessage(b []byte) (*message, error) {
 	}
 	m := &message{signers: int(r.byte())}
 	readOnlySigners, readOnlyOthers := int(r.byte()), int(r.byte())
-	var instructions []compiled
 	var tables int
 	limit := MaxPacket - 1 // for the number of signatures
 	if version == version1 {
-		instructions, limit = m.readV1(r), MaxTransaction
+		m.compiled, limit = m.readV1(r), MaxTransaction
 	} else {
-		instructions = m.readLegacy(r)
+		m.compiled = m.readLegacy(r)
 	}
 	if version == version0 {
+		m.tables = r.rest
 		tables = r.skipTables()
 	}
 	m.raw = b[:len(b)-len(r.rest)]
@@ -143,10 +147,10 @@ func parseMessage(b []byte) (*message, error) {
 	case readOnlySigners >= m.signers || m.signers+readOnlyOthers > len(m.accounts):
 		return nil, invalid("the message's header has no fee payer, or counts more accounts than there are")
 	case tables > 0:
-		return nil, refused("the message uses an address lookup table, whose addresses the node cannot see")
+		return nil, lookupError{refused("the message uses an address lookup table, whose addresses the node cannot see"), m.intent()}
 	}
 	m.readOnly = readOnlyOthers
-	return m, m.resolve(instructions)
+	return m, m.resolve(m.compiled)
 }
 
 func (m *message) readAccounts(r *reader, count int) {
@@ -159,7 +163,7 @@ const blockhashSize = 32
 
 func (m *message) readLegacy(r *reader) (all []compiled) {
 	m.readAccounts(r, r.length())
-	r.take(blockhashSize)
+	m.blockhash = r.take(blockhashSize)
 	for n := r.length(); n > 0 && r.err == nil; n-- {
 		all = append(all, compiled{program: r.byte(), accounts: r.take(r.length()), data: r.take(r.length())})
 	}
@@ -168,7 +172,7 @@ func (m *message) readLegacy(r *reader) (all []compiled) {
 
 func (m *message) readV1(r *reader) (all []compiled) {
 	settings := r.number(4)
-	r.take(blockhashSize)
+	m.blockhash = r.take(blockhashSize)
 	instructions, accounts := int(r.byte()), int(r.byte())
 	if max(instructions, accounts) > maxItemsV1 {
 		r.fail(invalid("a message of version 1 has at most %d accounts and %[1]d instructions", maxItemsV1))

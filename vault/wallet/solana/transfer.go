@@ -46,6 +46,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	}
 	d.Command = fsm.SignTransfer{Transfer: t, Fee: fsm.UnitsOf(e.fee()), Size: uint32(len(m.signed(nil)) + ed25519.SignatureSize)}
 	d.Inputs = []hsm.WalletInput{{Plain: hsm.SignInput{Scheme: hsm.SchemeEd25519, Message: m.raw}}}
+	d.Blockhash = base58.Encode(m.blockhash)
 	d.HasID = func(id string) bool { return ed25519.Verify(a.address[:], m.raw, base58.Decode(id)) }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) {
 		raw := m.signed(signatures[0])

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -49,6 +50,12 @@ func effect(o cli.Object) any {
 	}
 	if id := cli.TextOf(o.Get("withdrawal_id")); id != "" {
 		parts = append(parts, "withdrawal "+id)
+	}
+	if at, is := o.Get("expires_at").(time.Time); is {
+		parts = append(parts, "expires at "+cli.FormatDate(at))
+	}
+	if hash := cli.TextOf(o.Get("blockhash")); hash != "" {
+		parts = append(parts, "blockhash "+hash)
 	}
 	change, _ := cli.RowsOf(o.Get("change"))
 	for _, c := range change {

@@ -111,7 +111,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 			req.Reason = reason
 			reply, err := c.SignTransaction(cmd.Context(), req)
 			if err != nil {
-				return err
+				return withRebuildAdvice(err)
 			}
 			defer warn(e, reply.GetWarnings())
 			if at := reply.GetExpiresAt(); at != nil && !e.Structured() {
@@ -132,12 +132,25 @@ base64. For Bitcoin, --field hex prints the finished transaction, and fails if i
 An Ethereum transaction is the JSON of eth_signTransaction. A Tron transaction is the JSON that TronWeb or a node has built, or its
 raw_data_hex, and is printed in hex. A Solana transaction or its message is in binary, base64, base58 or hex, and is printed in base64.
 
-It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. You can always run it
-again: the same transaction counts once. On Tron and Solana, a rebuilt transaction is another payment.`
+It exits with code 4 if the rules refuse, with 8 if a limit is used up, and with 5 if approvers must agree first. With -o json, the field
+refusal is then signed-already, later or never. If you get no answer, run it again: the same transaction counts once. On Tron and Solana,
+build the transaction again after any wait, and keep its withdrawal id. Without that id, a rebuilt transaction is another payment.`
 	flags.add(c)
 	c.Flags().StringVar(&reason, "reason", "", "reason to show to approvers, if the transfer needs them")
 	c.Flags().StringVar(&out, "out", "", "output `file`, in which a PSBT is binary")
 	return c
+}
+
+// withRebuildAdvice makes up for a node before release 0.5, which does not say whether a transaction outlasts the wait for approvers.
+func withRebuildAdvice(err error) error {
+	refusal := client.WalletRefusalOf(err)
+	if refusal.Request == "" || refusal.Class != "" {
+		return err
+	}
+	meta := kind.Metadata(err)
+	meta[kind.MetaTry] = "ask an approver to run: " + suggest.Command("conclave request approve %s", refusal.Request) +
+		"; then repeat your command, but on Tron and Solana, first rebuild the transaction with a fresh block"
+	return kind.New(kind.Of(err), err.Error(), meta)
 }
 
 func showSigned(e *cli.Env, reply *vaultpb.SignTransactionReply, out string) error {

@@ -1,0 +1,123 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// RefusalClass tells a program what to do about a transaction that a wallet has not signed. The values are part of the API. Nothing in
+// this file is used by Apply.
+type RefusalClass string
+
+// The classes of refusals.
+const (
+	RefusedSignedAlready RefusalClass = "signed-already" // another transaction pays this withdrawal
+	RefusedLater         RefusalClass = "later"          // the transfer can be signed after a wait, an approval or a release
+	RefusedNever         RefusalClass = "never"          // the request or the rules must change
+)
+
+// classify puts a final refusal before a temporary one. A duplicate that was told to wait would be signed once its id is forgotten.
+func (a *Assessment) classify() {
+	if a.decision.before == nil || a.Result.Code == CodeInvalid {
+		a.Refusal = RefusedNever
+		return
+	}
+	d := a.decision
+	d.prepare() // undoes what the first pass has narrowed
+	final, reused := d.finalRefusal(), d.byWithdrawal()
+	if d.duplicate != nil {
+		a.Duplicate = d.duplicate.ID
+	}
+	switch {
+	case d.duplicate != nil && d.redelivers(d.duplicate):
+		a.Result, a.Refusal, a.Routine = refused(reused, 0), RefusedSignedAlready, true
+	case d.duplicate != nil && final == nil:
+		other := d.forbid("withdrawal %s was signed already, with other payments: each withdrawal needs its own id", a.Duplicate)
+		a.Result, a.Refusal, a.Routine = refused(other, 0), RefusedNever, d.chain.family.exclusion == byBytes
+	case final == nil, d.duplicate == nil && d.state.Wallets().Held(d.wallet): // restored rules may be corrected before the release
+		a.Refusal = RefusedLater
+	default: // the code stays, because programs recognise a stopped or suspended wallet by it
+		a.Result.Message, a.Refusal = final.Error(), RefusedNever
+		if paused := cmp.Or(d.byState(), d.byStop()); paused != nil {
+			a.Result.Message += "; also, " + paused.Error()
+		}
+	}
+}
+
+// finalRefusal is the refusal that would remain if the wallet were not paused and its window were empty; nil if there is none.
+func (d *decision) finalRefusal() error {
+	rules := d.byRules
+	if d.op == OpSignRescue {
+		rules = d.byRescue
+	}
+	err := firstRefusal(d.byRange, rules)
+	if err == nil || slices.Contains([]Code{CodeBudget, CodeLimit}, refused(err, 0).Code) {
+		return d.oversized
+	}
+	return err
+}
+
+// signingsOf returns the transfers inside the window that share the withdrawal's nonce, inputs or bytes.
+func (s *State) signingsOf(u *withdrawal) []signing {
+	p, has := s.spends.Get((&spend{Wallet: u.Wallet, Index: u.Spend}).id())
+	if !has {
+		return nil
+	}
+	return p.Signings
+}
+
+// redelivers reports whether the transfer has the payments for which the id was signed, alone or in any batch. An id can outlast the
+// record of its payments, and they are then presumed to be the same.
+func (d *decision) redelivers(u *withdrawal) bool {
+	asked, recorded := paymentsFor(u.ID, d.chain.counted(&d.Transfer)), false
+	for _, g := range d.state.signingsOf(u) {
+		if g.Transfer == d.Transfer.Hash() || len(asked) > 0 && slices.Equal(asked, paymentsFor(u.ID, g.Payments)) {
+			return true
+		}
+		recorded = recorded || u.Last == "" || g.ID == u.Last
+	}
+	return !recorded
+}
+
+// paymentsFor returns the payment with the given withdrawal id, or else all of them, without what the caller has said about them.
+func paymentsFor(id string, payments []Payment) (all []Payment) {
+	if i := slices.IndexFunc(payments, func(p Payment) bool { return p.Withdrawal == id }); i >= 0 {
+		payments = payments[i : i+1]
+	}
+	for _, p := range payments {
+		p.Withdrawal, p.Own = "", false
+		all = append(all, p)
+	}
+	return all
+}
+
+// SignedAs reports whether a wallet remembers a withdrawal id, and returns the id of its latest transaction. Feature level 2 does not
+// record that id.
+func (ws Wallets) SignedAs(name KeyName, withdrawal string) (transaction string, remembered bool) {
+	u, remembered := ws.state.withdrawals.Get(inWallet(name, withdrawal))
+	if !remembered {
+		return "", false
+	}
+	return u.Last, true
+}
+
+// CompetesWith returns the id of a transaction for another transfer that has the same nonce or shares an input; empty if the window has
+// none. A cancellation competes on purpose, so it is not reported.
+func (a Assessment) CompetesWith() string {
+	d := &a.decision
+	if d.before == nil || d.Transfer.Kind == KindCancellation || d.Nonce == nil && d.chain.family.exclusion != byInputs {
+		return ""
+	}
+	for _, consumed := range d.Consumes {
+		p, has := d.state.windows.consumed.Get(inWallet(d.Name, consumed))
+		if !has {
+			continue
+		}
+		for _, g := range slices.Backward(p.Signings) {
+			if g.Transfer != d.signing.Transfer {
+				return g.ID
+			}
+		}
+	}
+	return ""
+}
