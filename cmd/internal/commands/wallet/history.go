@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -52,7 +53,7 @@ func effect(o cli.Object) any {
 		parts = append(parts, "withdrawal "+id)
 	}
 	if at, is := o.Get("expires_at").(time.Time); is {
-		parts = append(parts, "expires at "+cli.FormatDate(at))
+		parts = append(parts, "expires at "+plain.Time(at))
 	}
 	if hash := cli.TextOf(o.Get("blockhash")); hash != "" {
 		parts = append(parts, "blockhash "+hash)
