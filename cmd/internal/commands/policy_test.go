@@ -46,6 +46,9 @@ func TestPolicyPage(t *testing.T) {
 	for page.Peek() != "" {
 		succeeds(t, env, page.Args("", "policy.yaml", path, "shop/", t.TempDir())...)
 	}
+	if got := run(env, nil, "apply", "-f", path, "--check"); strings.Count(got.stderr, "not compared") != 1 {
+		t.Errorf("the example must leave out only credentials: %+v", got)
+	}
 }
 
 // The public key is that of RFC 8037, A.2.

@@ -22,7 +22,7 @@ func New(ctx context.Context, c *client.Client, want *File, o Options) (*Plan, e
 func newPlanner(ctx context.Context, c *client.Client, want *File, o Options) *Plan {
 	return &Plan{
 		Options: o, client: c, want: want, has: newCluster(ctx, c, o.Host),
-		classes: map[string]*vaultpb.Class{}, lifted: names{}, checked: names{},
+		classes: map[string]*vaultpb.Class{}, lifted: names{}, checked: names{}, keepsDeny: names{}, access: newAccess(),
 	}
 }
 
@@ -40,6 +40,8 @@ type Report struct {
 	Items     []*step   `json:"items"`
 	Policy    []*change `json:"policy,omitzero"`
 	Unchanged int       `json:"unchanged"`
+	// NotCompared is for the result of Omissions.
+	NotCompared []Omission `json:"not_compared,omitzero"`
 }
 
 // Report returns the plan for programs.
@@ -76,7 +78,7 @@ func (p *Plan) Apply(ctx context.Context) (err error) {
 	if p.want.onlyKeys {
 		err = p.keys.Apply(ctx)
 	} else {
-		err = run(ctx, p.changes)
+		err = p.run(ctx)
 	}
 	var results []string
 	for _, c := range p.shown() {
@@ -86,7 +88,7 @@ func (p *Plan) Apply(ctx context.Context) (err error) {
 	}
 	for _, c := range slices.Backward(p.changes) { // the last hidden change finishes the keys
 		if c.hidden {
-			if c.err == nil && c.Detail != "" {
+			if c.err == nil && c.Detail != "" && !c.deferred {
 				p.keys.HoldBack(c.Detail)
 			}
 			break
@@ -98,6 +100,8 @@ func (p *Plan) Apply(ctx context.Context) (err error) {
 func (p *Plan) nextStep(err error) string {
 	const approvals = "conclave request list; after the approvals, the same command again"
 	switch {
+	case err != nil && errors.Is(err, p.Refusal()):
+		return kind.Metadata(err)[kind.MetaTry]
 	case kind.Of(err) == kind.NeedsApproval:
 		return approvals
 	case keybatch.StopsAll(err) || kind.Of(err) == kind.BarrierPending || errors.Is(err, context.Canceled):

@@ -70,3 +70,9 @@ func (p *Plan) planApprovals(context.Context) error {
 	}
 	return nil
 }
+
+// grantMayNeedApproval is also true if the rules cannot be read.
+func (p *Plan) grantMayNeedApproval() bool {
+	all, err := p.has.approvals()
+	return err != nil || ruleFor(slices.Concat(all, p.want.approvals), fsm.ActionGrant.Deed().Approval) != nil
+}

@@ -54,7 +54,7 @@ func (p *Plan) planAuthorities(context.Context) error {
 			c := p.extra(of, name, "trust", name, restricts, func(ctx context.Context) error {
 				return errOf(p.client.DistrustAuthority(ctx, &vaultpb.DistrustAuthorityRequest{Name: name, Reason: p.Reason}))
 			})
-			if c.Action != keep {
+			if c.removesAccess("logins and administrative calls are not recorded"); c.Action != keep {
 				c.note("warning", "apply cannot undo this; to trust it again, you need "+returningCommand(of, name))
 			}
 		}
@@ -139,12 +139,14 @@ func (p *Plan) withSecrets(want *vaultpb.ForeignAuthority) (*vaultpb.ForeignAuth
 func (p *Plan) planDenials(have, want *vaultpb.ForeignAuthority) {
 	name := want.GetName()
 	_, of := sectionOf(want)
-	lacks := func(a *vaultpb.ForeignAuthority, d *vaultpb.Denial) bool {
-		return !slices.ContainsFunc(a.GetDenied(), func(other *vaultpb.Denial) bool {
-			one, two := fsm.Who(name+"/"+d.GetIdentity()), fsm.Who(name+"/"+other.GetIdentity())
-			return pki.SerialOf(other.GetSerial()) == pki.SerialOf(d.GetSerial()) && (one == two || of == ofProvider && one.Alike(two))
-		})
+	keyOf := func(d *vaultpb.Denial) [2]string {
+		identity := d.GetIdentity()
+		if of == ofProvider {
+			identity = folded(fsm.Who(name + "/" + identity))
+		}
+		return [2]string{pki.SerialOf(d.GetSerial()), identity}
 	}
+	had, wanted := grouped(have.GetDenied(), keyOf), grouped(want.GetDenied(), keyOf)
 	deny := func(d *vaultpb.Denial, undo bool, own string) (string, func(context.Context) error) {
 		req := &vaultpb.DenyForeignRequest{Name: name, Identity: d.GetIdentity(), Undo: undo}
 		if d.GetSerial() != "" {
@@ -156,12 +158,12 @@ func (p *Plan) planDenials(have, want *vaultpb.ForeignAuthority) {
 		})
 	}
 	for _, d := range want.GetDenied() {
-		if who, write := deny(d, false, d.GetReason()); lacks(have, d) {
+		if who, write := deny(d, false, d.GetReason()); had[keyOf(d)] == nil {
 			p.add(of, name, update, restricts, write).note("denied", "add "+who).need(subject(ofAuthority, name))
 		}
 	}
 	for _, d := range have.GetDenied() {
-		if who, write := deny(d, true, ""); lacks(want, d) {
+		if who, write := deny(d, true, ""); wanted[keyOf(d)] == nil {
 			what := fmt.Sprintf("the denial of %s (reason %q)", who, d.GetReason())
 			if c := p.extraDenial(of, name, "denied", what, who, write); c.Action != keep {
 				c.Action = update

@@ -54,6 +54,7 @@ type change struct {
 	Result  string       `json:"result"`
 	Detail  string       `json:"detail"`
 	Request string       `json:"request,omitempty"` // that waits for approval
+	LastUse *lastUse     `json:"last_use,omitempty"`
 
 	// A change that needs something comes after the changes that provide it. Both are written as by subject.
 	needs, provides []string
@@ -61,6 +62,14 @@ type change struct {
 	hidden          bool // it stands for the plan of the keys, which shows itself
 	err             error
 	busy, tried     bool
+
+	edits      []*edit
+	after      *change // must be done first
+	narrows    bool    // it adds grants within those that are removed, so nothing holds it back
+	issuer     string  // of a template that is removed
+	refusal    error   // why it is kept although the file and the flags take it away
+	deferred   bool    // it is not safe yet
+	deferredAt int     // the number of writes by then
 }
 
 func subject(kind, name string) string { return kind + " " + name }
@@ -88,7 +97,7 @@ func (c *change) describe() string {
 	for _, d := range c.Changes {
 		text += d.String()
 	}
-	return text
+	return text + c.LastUse.line()
 }
 
 // differences compares two messages as the file writes them. The fields that name an entry, and its denials, are not among them.
@@ -125,4 +134,21 @@ func shown(v any) string {
 	}
 	text, _ := document.Encode(v) // a form writes only what encodes
 	return string(text)
+}
+
+// removesAccess asks for the last use of what a change removes. unknown says why no record can show all callers.
+func (c *change) removesAccess(unknown string) *change {
+	if c.Action != keep {
+		c.LastUse = newLastUse(unknown)
+	}
+	return c
+}
+
+// someOf shortens a long list.
+func someOf(all []string) string {
+	const most = 20
+	if len(all) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:most], ", "), len(all)-most)
+	}
+	return strings.Join(all, ", ")
 }

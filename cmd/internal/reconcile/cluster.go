@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -24,6 +25,8 @@ type cluster struct {
 	issuers     func() ([]*vaultpb.Issuer, error)
 	lists       func() ([]*vaultpb.AddressList, error)
 	wallets     func() ([]*vaultpb.Wallet, error)
+	keys        func() (map[string]keyFacts, error)
+	caller      func() (caller, error)
 	lockdowns   func() ([]*vaultpb.Lockdown, error)
 	rulesOn     func() (map[fsm.Scope][]*vaultpb.Grant, error)
 	holders     func() (names, error) // of certificates and tokens
@@ -32,6 +35,8 @@ type cluster struct {
 
 func newCluster(ctx context.Context, c *client.Client, host Host) cluster {
 	has := cluster{
+		keys:      sync.OnceValues(func() (map[string]keyFacts, error) { return readKeys(ctx, c) }),
+		caller:    sync.OnceValues(func() (caller, error) { return readCaller(ctx, c) }),
 		lockdowns: sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, c) }),
 		classes: sync.OnceValues(func() ([]*vaultpb.Class, error) {
 			reply, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
@@ -177,4 +182,40 @@ func groupNamed(all []groupSpec, name string) *groupSpec {
 		return &all[i]
 	}
 	return nil
+}
+
+// keyFacts are the settings of a key that decide who reaches it.
+type keyFacts struct {
+	class      string
+	users      []string
+	exportable bool
+}
+
+func readKeys(ctx context.Context, c *client.Client) (map[string]keyFacts, error) {
+	all := map[string]keyFacts{}
+	return all, lookup.EachKey(ctx, c, &vaultpb.ListKeysRequest{}, func(k *vaultpb.Key) {
+		if !fsm.KeyName(k.GetName()).Own() {
+			all[k.GetName()] = keyFacts{k.GetClass(), lookup.UsersOf(k), k.GetExportable() == "yes"}
+		}
+	})
+}
+
+// caller is who makes the plan. Lists silently leave out what the caller may not read.
+type caller struct {
+	who                 fsm.Who
+	seesKeys, seesRules bool // all of them
+}
+
+func readCaller(ctx context.Context, c *client.Client) (caller, error) {
+	keys, errKeys := c.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadKey), Path: string(fsm.Everything)})
+	rules, errRules := c.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadGrants), Path: string(fsm.Everything)})
+	return caller{fsm.Who(keys.GetWho()), keys.GetAllowed(), rules.GetAllowed()}, cmp.Or(unlessDenied(errKeys), unlessDenied(errRules))
+}
+
+// applier returns who will make the changes. An auditor plans for an administrator. Only the role matters.
+func (c caller) applier() fsm.Actor {
+	if actor := c.who.Actor("cluster"); actor.Role() != fsm.RoleAuditor {
+		return actor
+	}
+	return fsm.ActorOf("cluster", fsm.RoleAdministrator, "any")
 }

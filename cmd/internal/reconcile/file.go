@@ -25,6 +25,7 @@ const MaxFile = 32 << 20
 // file is what export writes and apply reads. A section that is nil was left out, and apply does not look at that part of the cluster.
 // The tags are for the schema.
 type file struct {
+	Cluster   *string     `yaml:"cluster" about:"The ID of the only cluster that the file may be applied to."`
 	Classes   []entry     `yaml:"classes" about:"Custom classes, each with all of its controls."`
 	Groups    []groupSpec `yaml:"groups" about:"The cluster's own groups."`
 	Providers []entry     `yaml:"providers" about:"OpenID Connect providers and other issuers of tokens, without their secrets."`
@@ -73,6 +74,7 @@ type rulesSpec struct {
 
 // File is a file that was checked as far as that is possible without a cluster. Its sections are nil where the file's are.
 type File struct {
+	cluster             string // empty: any
 	onlyKeys            bool
 	classes             []*vaultpb.Class
 	groups              []groupSpec
@@ -105,8 +107,13 @@ func Parse(text []byte) (*File, error) {
 	if p.onlyKeys && f.Keys == nil {
 		return nil, errors.New("it must be one YAML document with a list named keys, or with other sections of a policy")
 	}
+	if f.Cluster != nil {
+		if p.cluster = strings.TrimSpace(*f.Cluster); p.cluster == "" {
+			return nil, errors.New("cluster is empty: give it the ID that conclave status shows, or remove it")
+		}
+	}
 	authorities := names{}
-	return p, cmp.Or(
+	return p, yamlfile.WithOddSpace(text, cmp.Or(
 		readSection("classes", f.Classes, &p.classes, names{}, normalClass),
 		readSection("providers", f.Providers, &p.providers, authorities, normalAuthority),
 		readSection("external_cas", f.External, &p.external, authorities, normalAuthority),
@@ -117,7 +124,7 @@ func Parse(text []byte) (*File, error) {
 			return templateName(t.GetName(), t.GetTemplate()), fsm.ValidKeyName(t.GetName())
 		}),
 		validGroups(f.Groups), validLists(f.Lists), p.readWallets(f.Wallets), validSpecs(f.Keys),
-	)
+	))
 }
 
 // names are those that a section has described so far.

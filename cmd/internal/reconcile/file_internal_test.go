@@ -187,3 +187,27 @@ func FuzzFilesNeverPanic(f *testing.F) {
 	}
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = Parse(text) })
 }
+
+func TestInvisibleCharactersAreNamed(t *testing.T) {
+	const file = "# a\u00a0comment,\u00a0\ngrants:\n  - who: ada\n    actions: [sign, verify]\n    path: a\n"
+	for _, c := range []struct{ plain, saved, says string }{
+		{"  - who", "\t- who", "line 3 is indented with a tab"},
+		{"    path", "\tpath", "line 5 is indented with a tab"},
+		{"    actions", "  \tactions", "line 4 is indented with a tab"},
+		{"  - who", "\u00a0\u00a0- who", "line 3 has a no-break space (U+00A0)"},
+		{"    path", "\u00a0 \u00a0 path", "line 5 has a no-break space"},
+		{"- who", "-\u00a0who", "line 3 has a no-break space"},
+		{"path: ", "path:\u202f", "line 5 has a no-break space (U+202F)"},
+		{", verify", ",\u00a0verify", "line 4 has a no-break space"},
+		{"path: a", "path: a\u00a0", "line 5 has a no-break space"},
+		{"    path", "\u3000path", "line 5 has a special space (U+3000)"},
+		{"path:", "paht:", "line 5: field paht not found"},
+	} {
+		for _, end := range []string{"\n", "\r\n"} {
+			text := strings.ReplaceAll(strings.Replace(file, c.plain, c.saved, 1), "\n", end)
+			if _, err := Parse([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), c.says) {
+				t.Errorf("%q: %v, want %q", text, err, c.says)
+			}
+		}
+	}
+}

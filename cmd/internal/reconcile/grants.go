@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -32,17 +31,14 @@ func ruleText(g *vaultpb.Grant) string {
 	return text
 }
 
-// sameRule allows for the case of a provider's names in a deny, which the cluster changes to the spelling that it knows.
-func sameRule(want, have *vaultpb.Grant) bool {
-	if want.GetId() == have.GetId() {
-		return true
+// ruleKey is equal for the same rule in a file and in the cluster, which changes a provider's name in a deny to the case that it knows.
+func ruleKey(g *vaultpb.Grant) string {
+	if !g.GetDeny() {
+		return g.GetId()
 	}
-	if who := fsm.Who(have.GetWho()); have.GetDeny() && who.Authority() != "" && who.Alike(fsm.ShortName(want.GetWho())) {
-		rule := ruleOf(want)
-		rule.Who = who
-		return rule.ID() == have.GetId()
-	}
-	return false
+	rule := ruleOf(g)
+	rule.Who = fsm.Who(folded(rule.Who))
+	return rule.ID()
 }
 
 func kindOfRule(g *vaultpb.Grant) string {
@@ -64,53 +60,92 @@ func (p *Plan) changeGrants(add []*vaultpb.Grant, remove ...string) func(context
 	})
 }
 
-func (p *Plan) planRules(ctx context.Context) error {
+// ruleDiff has the grants and denies of the sections that a file has.
+type ruleDiff struct {
+	fresh, common, extra []*vaultpb.Grant  // only in the file, in both, and only in the cluster
+	tightened            map[string]string // the ids of extra denies, each with the deny of the file that takes its place
+}
+
+// compareRules also registers the edits of rules.
+func (p *Plan) compareRules(ctx context.Context) (diff ruleDiff, _ error) {
 	if p.want.grants == nil && p.want.denies == nil {
-		return nil
+		return diff, nil
 	}
 	all, err := p.has.rules()
 	if err != nil {
-		return err
+		return diff, err
 	}
-	extra, wanted := map[string]*vaultpb.Grant{}, slices.Concat(p.want.denies, p.want.grants)
-	for _, g := range all {
-		if g.GetDeny() && p.want.denies != nil || !g.GetDeny() && p.want.grants != nil {
-			extra[g.GetId()] = g
-		}
-	}
-	var fresh []*vaultpb.Grant
+	byKey, wanted := grouped(all, ruleKey), names{}
 	var people []string
-	for _, want := range wanted {
-		have := extra[want.GetId()]
-		if have == nil && want.GetDeny() {
-			if i := slices.IndexFunc(all, func(g *vaultpb.Grant) bool { return sameRule(want, g) }); i >= 0 {
-				have = all[i]
-			}
+	for _, want := range slices.Concat(p.want.denies, p.want.grants) {
+		people = append(people, want.GetWho())
+		switch same := byKey[ruleKey(want)]; {
+		case same != nil:
+			have := same[max(0, slices.IndexFunc(same, func(g *vaultpb.Grant) bool { return g.GetId() == want.GetId() }))]
+			wanted[have.GetId()], diff.common = true, append(diff.common, have)
+			p.updateRule(have, want)
+		case p.staysEmpty(string(fsm.ShortName(want.GetWho()))):
+			p.Say("warning: %s %s is left out, because a group without members cannot be created", kindOfRule(want), ruleText(want))
+		default:
+			diff.fresh = append(diff.fresh, want)
+			p.access.planAddition(ruleFact(want))
 		}
-		if people = append(people, want.GetWho()); have == nil {
-			fresh = append(fresh, want)
-			continue
-		}
-		delete(extra, have.GetId())
-		p.updateRule(have, want)
 	}
-	pruned := slices.DeleteFunc(slices.Clone(all), func(g *vaultpb.Grant) bool { return !p.Prune || g.GetDeny() || extra[g.GetId()] == nil })
-	if err := cmp.Or(lookup.OwnNames(ctx, p.client, people...), p.addRules(fresh, pruned), p.warnOfGaps(fresh, pruned)); err != nil {
-		return err
-	}
-	p.warnOfEmptyPaths(ctx, fresh)
 	for _, g := range all {
-		if extra[g.GetId()] == nil {
+		if managed := g.GetDeny() && p.want.denies != nil || !g.GetDeny() && p.want.grants != nil; managed && !wanted[g.GetId()] {
+			diff.extra = append(diff.extra, g)
+		}
+	}
+	diff.tightened, err = p.tightenedDenies(diff)
+	for _, g := range diff.extra {
+		if !g.GetDeny() && p.Prune || g.GetDeny() && p.lifts(g.GetId()) || diff.tightened[g.GetId()] != "" {
+			p.access.planRemoval(ruleFact(g))
+		}
+	}
+	return diff, cmp.Or(err, lookup.OwnNames(ctx, p.client, people...))
+}
+
+// planRules adds each deny by itself, so that a wrong one stops no other.
+func (p *Plan) planRules(diff ruleDiff) error {
+	denies := map[string]*change{}
+	var grants []addition
+	for _, g := range diff.fresh {
+		needs, err := p.needsOfRule(g)
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", kindOfRule(g), ruleText(g), err)
+		}
+		if !g.GetDeny() {
+			grants = append(grants, addition{grant: g, needs: needs})
 			continue
 		}
-		if write := p.changeGrants(nil, g.GetId()); g.GetDeny() {
+		c := p.add(ofDeny, g.GetId(), create, restricts, nil).note("rule", ruleText(g)).need(needs...).provide(subject(ofRules, g.GetWho()))
+		denies[g.GetId()] = guard(p, c, []addition{{grant: g}}, addition.fact, p.sendAdditions)
+	}
+	p.findReplaced(grants, diff.extra)
+	p.addGrants(grants)
+	for _, g := range diff.extra {
+		var c *change
+		switch id, by := g.GetId(), diff.tightened[g.GetId()]; {
+		case by != "":
+			c = p.add(ofDeny, id, remove, neutral, nil).note("rule", "remove "+ruleText(g)+" (deny "+by+" forbids all of it)")
+			c.after = denies[by]
+		case g.GetDeny():
 			what := fmt.Sprintf("%s (by %s, reason %q)", ruleText(g), fsm.WhoOf(fsm.Actor(g.GetMadeBy())), g.GetReason())
-			p.extraDenial(ofDeny, g.GetId(), "rule", what, g.GetId(), write)
-		} else {
-			p.extra(ofGrant, g.GetId(), "rule", ruleText(g), restricts, write)
+			c = p.extraDenial(ofDeny, id, "rule", what, id, nil)
+		default:
+			c = p.extra(ofGrant, id, "rule", ruleText(g), restricts, nil).removesAccess("").provide(subject(ofRules, g.GetWho()))
+		}
+		if c.Action != keep {
+			p.guardRemoval(c, g)
 		}
 	}
 	return nil
+}
+
+func (p *Plan) guardRemoval(c *change, g *vaultpb.Grant) *change {
+	return guard(p, c, []*vaultpb.Grant{g}, ruleFact, func(ctx context.Context, _ []*vaultpb.Grant) error {
+		return p.changeGrants(nil, g.GetId())(ctx)
+	})
 }
 
 // updateRule replaces a rule in one command, if the file gives it another owner or review period.
@@ -120,100 +155,55 @@ func (p *Plan) updateRule(have, want *vaultpb.Grant) {
 	if want.GetReviewAfter().AsDuration() != 0 {
 		next.ReviewAfter = want.GetReviewAfter()
 	}
-	if len(differences(grantForm, have, next)) > 0 {
+	if next.GetOwner() != have.GetOwner() || next.GetReviewAfter().AsDuration() != have.GetReviewAfter().AsDuration() {
 		p.add(kindOfRule(have), have.GetId(), update, neutral, p.changeGrants([]*vaultpb.Grant{next}, have.GetId())).
 			note("rule", ruleText(have)).compare(grantForm, have, next)
 	}
 }
 
-// addRules adds each deny by itself, so that a wrong one stops no other. The grants of one identity or group go into one command, so
-// that approvers get one request for them. That command is the same in a later run, whatever else has been done by then.
-func (p *Plan) addRules(fresh, pruned []*vaultpb.Grant) error {
-	batches, needsOf := map[string][]*vaultpb.Grant{}, map[*vaultpb.Grant][]string{}
-	for _, g := range fresh {
-		needs, err := p.needsOfRule(g)
-		switch who := string(fsm.ShortName(g.GetWho())); {
-		case err != nil:
-			return fmt.Errorf("%s %s: %w", kindOfRule(g), ruleText(g), err)
-		case p.staysEmpty(who):
-			p.Say("warning: %s %s is left out, because a group without members cannot be created", kindOfRule(g), ruleText(g))
-		case g.GetDeny():
-			p.add(ofDeny, g.GetId(), create, restricts, p.changeGrants([]*vaultpb.Grant{g})).note("rule", ruleText(g)).need(needs...)
-		default:
-			batches[who], needsOf[g] = append(batches[who], g), needs
-		}
-	}
-	for _, who := range slices.Sorted(maps.Keys(batches)) {
-		for rest := batches[who]; len(rest) > 0; {
-			n, size := 1, proto.Size(rest[0])
-			for ; n < len(rest) && size+proto.Size(rest[n]) <= maxBatch; n++ {
-				size += proto.Size(rest[n])
+// addGrants puts the grants of one identity or group into one command, so that approvers get one request for them. Those that only
+// narrow get their own, because nothing holds them back.
+func (p *Plan) addGrants(all []addition) {
+	batches := grouped(all, func(a addition) string { return fmt.Sprintln(fsm.ShortName(a.grant.GetWho()), a.narrows == "") })
+	for _, key := range slices.Sorted(maps.Keys(batches)) {
+		for rest := batches[key]; len(rest) > 0; {
+			n, size := 1, rest[0].size()
+			for ; n < len(rest) && size+rest[n].size() <= maxBatch; n++ {
+				size += rest[n].size()
 			}
-			c := p.add(ofGrant, "to "+who, create, neutral, p.changeGrants(rest[:n]))
-			for _, g := range rest[:n] {
-				line := Difference{Field: "rule", Change: ruleText(g), Rights: true}
-				if i := slices.IndexFunc(pruned, func(old *vaultpb.Grant) bool { return covers(ruleOf(old), ruleOf(g)) }); i >= 0 {
-					line.Change += " (narrows " + pruned[i].GetId() + ")"
-				} else {
-					c.Effect, line.Widens = widens, true
+			c := p.add(ofGrant, "to "+string(fsm.ShortName(rest[0].grant.GetWho())), create, widens, nil)
+			for _, a := range rest[:n] {
+				line := Difference{Field: "rule", Change: ruleText(a.grant), Rights: true, Widens: a.narrows == ""}
+				if a.narrows != "" {
+					c.Effect, c.narrows, line.Change = neutral, true, line.Change+" (narrows "+a.narrows+")"
 				}
-				c.need(needsOf[g]...).Changes = append(c.Changes, line)
+				c.need(a.needs...).Changes = append(c.Changes, line)
 			}
+			guard(p, c, rest[:n], addition.fact, p.sendAdditions)
 			rest = rest[n:]
 		}
 	}
-	return nil
-}
-
-// covers reports whether a grant allows all that another does. It compares actions and hours only by their text.
-func covers(wide, narrow fsm.Rule) bool {
-	inNetworks := func(text string) bool {
-		inner, err := netip.ParsePrefix(text)
-		return err == nil && slices.ContainsFunc(wide.From, func(text string) bool {
-			outer, err := netip.ParsePrefix(text)
-			return err == nil && outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
-		})
-	}
-	return wide.Who == narrow.Who && wide.Scope.Contains(narrow.Scope) &&
-		every(narrow.Actions, func(action string) bool { return slices.Contains(wide.Actions, action) }) &&
-		every(wide.Context, func(pair fsm.Label) bool { return slices.Contains(narrow.Context, pair) }) &&
-		(!wide.Factor || narrow.Factor) && (wide.Hours == "" || wide.Hours == narrow.Hours) &&
-		(len(wide.From) == 0 || len(narrow.From) > 0 && every(narrow.From, inNetworks))
-}
-
-func every[T any](all []T, holds func(T) bool) bool {
-	return !slices.ContainsFunc(all, func(one T) bool { return !holds(one) })
-}
-
-// warnOfGaps names the grants that are removed before their replacements can be approved.
-func (p *Plan) warnOfGaps(fresh, pruned []*vaultpb.Grant) error {
-	for _, old := range pruned {
-		if !slices.ContainsFunc(fresh, func(g *vaultpb.Grant) bool {
-			return !g.GetDeny() && ruleOf(g).Who == ruleOf(old).Who && ruleOf(g).Scope.Overlaps(ruleOf(old).Scope)
-		}) {
-			continue
-		}
-		rules, err := p.has.approvals()
-		if ruleFor(slices.Concat(rules, p.want.approvals), "grant") == nil {
-			return unlessDenied(err)
-		}
-		p.Say("warning: %s loses grant %s at once, and its replacement waits for approval; "+
-			"to avoid the gap, apply without --prune first", old.GetWho(), old.GetId())
-	}
-	return nil
 }
 
 // warnOfEmptyPaths names the paths of new denies that have no key, in the cluster or in the file. needsOfRule has checked the classes.
 func (p *Plan) warnOfEmptyPaths(ctx context.Context, fresh []*vaultpb.Grant) {
-	seen := names{string(fsm.Everything): true}
+	const withNearMatches = 5 // each search for similar names lists all keys
+	empty := names{}
 	for _, g := range fresh {
-		scope := fsm.Scope(g.GetPath())
-		if _, byClass := scope.Class(); !g.GetDeny() || byClass || seen[g.GetPath()] {
-			continue
+		if _, byClass := fsm.Scope(g.GetPath()).Class(); g.GetDeny() && !byClass && g.GetPath() != string(fsm.Everything) {
+			empty[g.GetPath()] = true
 		}
-		seen[g.GetPath()] = true
-		if !slices.ContainsFunc(p.want.keys, func(k Spec) bool { return scope.Contains(fsm.Scope(k.Name)) }) {
-			p.Host.WarnOfEmptyPath(ctx, g.GetPath())
+	}
+	for name := range p.keyFacts {
+		for path := range pathsAround(fsm.Scope(name)) {
+			delete(empty, string(path))
+		}
+	}
+	for i, path := range slices.Sorted(maps.Keys(empty)) {
+		if i < withNearMatches {
+			p.Host.WarnOfEmptyPath(ctx, path)
+		} else {
+			p.Say("warning: NOTHING REACHED: you can see no key in %s either", path)
 		}
 	}
 }

@@ -62,10 +62,10 @@ func (p *Plan) checkName(who fsm.Who) error {
 }
 
 // standing says which groups give their members something, and which are denied something.
-type standing struct{ gives, denied names }
+type standing struct{ gives, denied, approves names }
 
 func (p *Plan) standing() (standing, error) {
-	s := standing{names{}, names{}}
+	s := standing{names{}, names{}, names{}}
 	rules, errRules := p.has.rules()
 	approvals, errApprovals := p.has.approvals()
 	classes, errClasses := p.has.classes()
@@ -85,7 +85,7 @@ func (p *Plan) standing() (standing, error) {
 		approvers = append(approvers, w.GetRules().GetApprovers().GetGroup())
 	}
 	for _, name := range approvers {
-		s.gives[name] = true
+		s.gives[name], s.approves[name] = true, true
 	}
 	return s, cmp.Or(errRules, unlessDenied(errApprovals), errClasses, unlessDenied(errWallets))
 }
@@ -108,7 +108,7 @@ func (p *Plan) planGroups(ctx context.Context) error {
 		}
 	}
 	for _, have := range all {
-		p.removeMembers(s, have, cmp.Or(groupNamed(p.want.groups, have.Name), &groupSpec{}))
+		p.findLeavers(s, have, cmp.Or(groupNamed(p.want.groups, have.Name), &groupSpec{}))
 	}
 	return nil
 }
@@ -130,39 +130,20 @@ func (p *Plan) addMembers(s standing, have *groupSpec, want groupSpec) error {
 	for _, member := range want.Members {
 		if who := memberName(member); !slices.Contains(have.Members, who) {
 			add, people = append(add, member), append(people, who)
+			p.access.planAddition(fact{ofGroup, want.Name, who})
 		}
 	}
 	needs, err := p.needsOf(nil, people...)
 	if err == nil && len(add) > 0 {
-		write := p.changeGroup(&vaultpb.ChangeGroupRequest{Name: want.Name, Add: add})
-		p.add(ofGroup, want.Name, action, effectOf(s.denied[want.Name], s.gives[want.Name]), write).
+		c := p.add(ofGroup, want.Name, action, effectOf(s.denied[want.Name], s.gives[want.Name]), nil).
 			note("members", "add "+strings.Join(add, ", ")).need(needs...).provide(subject(ofGroup, want.Name))
+		guard(p, c, add, memberOf(want.Name), func(ctx context.Context, ready []string) error {
+			return p.changeGroup(&vaultpb.ChangeGroupRequest{Name: want.Name, Add: ready})(ctx)
+		})
 	}
 	return err
 }
 
-func (p *Plan) removeMembers(s standing, have groupSpec, want *groupSpec) {
-	leave := slices.DeleteFunc(slices.Clone(have.Members), func(who string) bool {
-		return slices.ContainsFunc(want.Members, func(member string) bool { return memberName(member) == who })
-	})
-	if len(leave) == 0 {
-		return
-	}
-	write, what := p.changeGroup(&vaultpb.ChangeGroupRequest{Name: have.Name, Remove: leave}), strings.Join(leave, ", ")
-	var c *change
-	if s.denied[have.Name] { // whoever leaves it escapes the deny
-		c = p.extraDenial(ofGroup, have.Name, "members", what+" (a deny names this group)", "@"+have.Name, write)
-		if c.Action != keep {
-			c.Changes[0].Change = "remove " + what + ", to whom the group's denies then no longer apply"
-		}
-		if c.Action != keep && s.gives[have.Name] {
-			c.Effect = mixed
-		}
-	} else {
-		c = p.extra(ofGroup, have.Name, "members", what, restricts, write)
-	}
-	if c.Action != keep && len(want.Members) > 0 {
-		c.Action = update
-	}
-	c.need(subject(ofGroup, have.Name), subject(ofApprovers, have.Name)) // the cluster refuses to leave a rule with too few approvers
+func memberOf(group string) func(member string) fact {
+	return func(member string) fact { return fact{ofGroup, group, memberName(member)} }
 }

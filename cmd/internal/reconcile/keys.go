@@ -32,6 +32,9 @@ type step struct {
 	keyResult
 	Action  string       `json:"action"` // create or update
 	Changes []Difference `json:"changes"`
+	LastUse *lastUse     `json:"last_use,omitempty"`
+
+	removals []*edit // of its users and its old class
 
 	want  Spec
 	have  *Spec                     // nil: the key does not exist
@@ -334,8 +337,7 @@ func (s *step) compare(have Spec) {
 		}
 		s.list("labels", false, "remove", edit.GetRemoveLabels())
 	}
-	wanted := lookup.ShortNames(want.Users)
-	if gain, lose := lookup.Except(wanted, have.Users), lookup.Except(have.Users, wanted); want.Users != nil && len(gain)+len(lose) > 0 {
+	if gain, lose := s.userChanges(want); len(gain)+len(lose) > 0 {
 		s.widening("users", "add", gain)
 		s.list("users", true, "remove", lose)
 		edit.SetLabels = append(edit.SetLabels, usersLabel(want.Users))

@@ -3,12 +3,14 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -18,7 +20,8 @@ type keyPlan struct {
 	Unchanged int
 	Missing   map[string]error // by name: keys of a policy that someone must create or import
 
-	whole *Plan
+	whole  *Plan
+	failed error // in Finish
 }
 
 func newKeyPlan(ctx context.Context, a *Plan, want []Spec) (*keyPlan, error) {
@@ -51,6 +54,9 @@ func (p *keyPlan) Describe() (diff, summary string, rights bool) {
 		for _, d := range s.Changes {
 			b.WriteString(d.String())
 		}
+		if !p.whole.want.onlyKeys {
+			b.WriteString(s.LastUse.line())
+		}
 	}
 	const format = "Keys: %d to create, %d to update (%d with other rights), %d unchanged."
 	return b.String(), fmt.Sprintf(format, created, len(p.Steps)-created, others, p.Unchanged), others > 0
@@ -67,21 +73,85 @@ func (p *keyPlan) Classes() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// Restrict makes the changes that only take rights away. A second call repeats those that failed.
+// Restrict makes the changes that only take rights away, and leaves those that are not safe yet to Finish. A second call repeats those
+// that failed.
 func (p *keyPlan) Restrict(ctx context.Context) error {
 	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first == nil })
 	return p.each(ctx, steps, func(s *step) error {
-		part := s.towards(*s.first)
-		if err := p.whole.writeKey(ctx, part); err != nil {
+		complete, err := p.advance(ctx, s, *s.first)
+		if err != nil {
 			return s.Record(keybatch.Open, "", err)
 		}
-		s.first, s.have, s.still = nil, new(SpecOf(part.written)), part.still
-		rest := s.towards(s.want)
-		if s.edit = rest.edit; len(rest.Changes) == 0 {
+		switch s.first = nil; {
+		case !complete:
+			return s.Record(keybatch.Open, p.whyDeferred(s), nil)
+		case len(s.towards(s.want).Changes) == 0:
 			return s.Record(keybatch.Done, "", nil)
 		}
 		return s.Record(keybatch.Open, "its restrictions are in force", nil)
 	})
+}
+
+// advance writes the part of a description that is safe now, and reports whether that was all of it.
+func (p *keyPlan) advance(ctx context.Context, s *step, want Spec) (complete bool, err error) {
+	a := p.whole.access
+	a.keyLock.Lock()
+	want, edits, complete := s.safePart(a, want)
+	a.keyLock.Unlock()
+	part := s.towards(want)
+	if len(part.Changes) == 0 {
+		return complete, nil
+	}
+	if err = p.whole.writeKey(ctx, part); err == nil {
+		s.have, s.still = new(SpecOf(part.written)), append(s.still, part.still...)
+	}
+	a.keyLock.Lock()
+	defer a.keyLock.Unlock()
+	a.settle(edits, err)
+	return complete, err
+}
+
+// safePart tries the edits of a description in the order in which writeKey makes them.
+func (s *step) safePart(a *access, want Spec) (_ Spec, edits []*edit, complete bool) {
+	complete = true
+	waits := func(user string) bool {
+		e := a.edits[fact{ofKey, s.Name, user}]
+		if e == nil || a.try(e) {
+			edits = append(edits, cmp.Or(e, &edit{}))
+			return false
+		}
+		complete = false
+		return true
+	}
+	if s.have != nil && differs(s.have.Class, want.Class) && waits("") { // the other settings may need the new class
+		want = Spec{Name: want.Name, Algorithm: want.Algorithm, Users: want.Users, Exportable: want.Exportable}
+	}
+	gained, lost := s.userChanges(want)
+	for _, user := range gained {
+		if waits(user) {
+			want.Users = lookup.Except(lookup.ShortNames(want.Users), []string{user})
+		}
+	}
+	for _, user := range lost {
+		if waits(user) {
+			want.Users = append(slices.Clip(want.Users), user)
+		}
+	}
+	return want, edits, complete
+}
+
+func (s *step) userChanges(want Spec) (gained, lost []string) {
+	if want.Users == nil {
+		return nil, nil
+	}
+	had, wanted := cmp.Or(s.have, &Spec{}).Users, lookup.ShortNames(want.Users)
+	return lookup.Except(wanted, had), lookup.Except(had, wanted)
+}
+
+func (p *keyPlan) whyDeferred(s *step) string {
+	p.whole.access.keyLock.Lock()
+	defer p.whole.access.keyLock.Unlock()
+	return p.whole.whyDeferred(s.removals)
 }
 
 // each counts a key that waits for approval as open. It says that approval is needed only if nothing else is wrong.
@@ -121,21 +191,28 @@ func (p *keyPlan) HoldBack(why string) {
 // towards is the step from what the key is to another description.
 func (s *step) towards(want Spec) *step {
 	part := &step{keyResult: s.keyResult, want: want, have: s.have, unchecked: s.unchecked}
-	part.compare(*s.have)
+	part.compare(*cmp.Or(s.have, new(SpecOf(nil))))
 	return part
 }
 
-// Finish makes the other changes, except to keys whose restrictions are not in force.
+// Finish makes the other changes, except to keys whose restrictions are not in force. After a deferral, a second call goes on with the
+// keys that have not failed.
 func (p *keyPlan) Finish(ctx context.Context) error {
-	steps := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.first != nil || s.Finished() })
-	return p.each(ctx, steps, func(s *step) error {
-		still := s.still
-		err := p.whole.writeKey(ctx, s)
-		if s.written = nil; s.still == nil {
-			s.still = still
+	settled := func(s *step) bool { return s.first != nil || s.Finished() || s.err != nil }
+	err := p.each(ctx, slices.DeleteFunc(slices.Clone(p.Steps), settled), func(s *step) error {
+		complete, err := p.advance(ctx, s, s.want)
+		if err == nil && !complete {
+			return s.Record(keybatch.Open, p.whyDeferred(s), nil)
 		}
 		return s.Record(keybatch.Done, "", err)
 	})
+	if keybatch.StopsAll(err) || ctx.Err() != nil {
+		return cmp.Or(err, keybatch.Interrupted(ctx))
+	}
+	if p.failed = p.worst(cmp.Or(p.failed, err)); !every(p.Steps, settled) {
+		return deferral{p.failed}
+	}
+	return p.failed
 }
 
 // Apply restricts, and then goes on with every key that it can.
@@ -144,7 +221,15 @@ func (p *keyPlan) Apply(ctx context.Context) error {
 	if keybatch.StopsAll(err) || ctx.Err() != nil {
 		return err
 	}
-	return p.worst(cmp.Or(err, p.Finish(ctx)))
+	for {
+		writes := p.whole.access.writes
+		var later deferral
+		if rest := p.Finish(ctx); !errors.As(rest, &later) {
+			return p.worst(cmp.Or(err, rest))
+		} else if p.whole.access.writes == writes {
+			return p.worst(cmp.Or(err, later.failed, errNoOrder(ofKeys)))
+		}
+	}
 }
 
 // SumUp says what became of the keys, and counts them together with other results. If err is not nil, it returns an error of the same kind.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -16,6 +17,7 @@ type Options struct {
 	Reason                      string
 	Secrets                     string // the directory with the providers' secrets
 	Lift                        []string
+	IdleFor                     time.Duration // zero: Plan.InUse stops nothing
 	DryRun, ChangeRights, Prune bool
 }
 

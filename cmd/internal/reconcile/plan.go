@@ -31,6 +31,8 @@ const (
 
 	// ofAuthority is for needs only: a name does not say whether it is a provider's or an external CA's.
 	ofAuthority = "authority"
+	// ofRules is provided by restrictions of the rules that name a group.
+	ofRules = "rules of"
 	// ofApprovers is provided by changes to the rules that name a group, after which the group may need fewer members.
 	ofApprovers = "approvers"
 )
@@ -46,14 +48,19 @@ type Plan struct {
 	classes map[string]*vaultpb.Class // that the plan creates or changes
 	checked names                     // the identities that checkName has looked up
 	lifted  map[string]bool           // the values of --lift that the plan has used
+
+	access    *access
+	keyFacts  map[string]keyFacts // of the keys in the model
+	leavers   []leavers
+	keepsDeny names // the denies that the file has, by ruleKey
 }
 
 // plan has the sections in the order in which their changes are made within a stage. Approval rules come last, so that a weaker rule does
 // not apply to the other changes of the same file.
 func (p *Plan) plan(ctx context.Context) error {
 	for _, section := range []func(context.Context) error{
-		p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys, p.planTemplates, p.planWallets, p.planRules,
-		p.pruneLists, p.pruneClasses, p.planApprovals,
+		p.checkCluster, p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys, p.planTemplates, p.planWallets,
+		p.planAccess, p.pruneLists, p.pruneClasses, p.planApprovals, p.planLastUses,
 	} {
 		if err := section(ctx); err != nil {
 			return err
@@ -62,6 +69,41 @@ func (p *Plan) plan(ctx context.Context) error {
 	for _, name := range p.Lift {
 		if !p.lifted[name] && len(p.keys.Steps) == 0 { // a key may have used it
 			p.Say("warning: --lift %s matches nothing that the file lacks", name)
+		}
+	}
+	return nil
+}
+
+func (p *Plan) checkCluster(ctx context.Context) error {
+	if p.want.cluster == "" {
+		return nil
+	}
+	status, err := p.client.Status(ctx, &vaultpb.StatusRequest{})
+	if err == nil && status.GetCluster() != p.want.cluster {
+		return badArgument(fmt.Sprintf("the file is for cluster %.80q, but this is cluster %s", p.want.cluster, status.GetCluster()), "")
+	}
+	return err
+}
+
+// planAccess plans the changes that depend on who has which access: those of rules, and the removal of members.
+func (p *Plan) planAccess(ctx context.Context) error {
+	diff, err := p.compareRules(ctx)
+	if err == nil {
+		err = p.modelAccess(diff.fresh)
+	}
+	if err != nil {
+		return err
+	}
+	for _, l := range p.leavers {
+		p.removeMembers(l)
+	}
+	if err := p.planRules(diff); err != nil {
+		return err
+	}
+	p.warnOfEmptyPaths(ctx, diff.fresh)
+	for _, c := range p.changes {
+		if waiting := slices.DeleteFunc(slices.Clone(c.removals()), p.access.safe); len(waiting) > 0 {
+			c.Changes = append(c.Changes, Difference{Field: "order", Change: p.whyDeferred(waiting)})
 		}
 	}
 	return nil
@@ -148,6 +190,9 @@ func unlessDenied(err error) error {
 }
 
 func (p *Plan) planKeys(ctx context.Context) (err error) {
+	for _, g := range p.want.denies {
+		p.keepsDeny[ruleKey(g)] = true
+	}
 	if p.keys, err = newKeyPlan(ctx, p, p.want.keys); err != nil || p.want.onlyKeys {
 		return err
 	}
@@ -176,8 +221,7 @@ func (p *Plan) class(name string) *vaultpb.Class {
 
 // mayLeave reports whether a key may move out of the class that a deny rule names.
 func (p *Plan) mayLeave(deny *vaultpb.Grant) bool {
-	inFile := slices.ContainsFunc(p.want.denies, func(g *vaultpb.Grant) bool { return sameRule(g, deny) })
-	return inFile || slices.Contains(p.Lift, deny.GetId())
+	return p.keepsDeny[ruleKey(deny)] || slices.Contains(p.Lift, deny.GetId())
 }
 
 func badArgument(why, try string) error {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,35 +14,65 @@ import (
 
 // runner makes the changes of a plan. Within a stage they keep the plan's order, except that a change follows those that it needs.
 type runner struct {
-	changes   []*change
+	*Plan
 	providers map[string][]*change
 	stopped   error // that every further write would meet
 }
 
-// run widens nothing while a restriction has failed or waits for approval. The one exception is a widening that the cluster demands
-// before it accepts a restriction, such as the new approver of a larger quorum.
-func run(ctx context.Context, changes []*change) error {
-	r := runner{changes: changes, providers: map[string][]*change{}}
-	for _, c := range changes {
+// run repeats the stages while they make deferred changes safe. Weaker approval rules come last, so that they apply to no other change.
+func (p *Plan) run(ctx context.Context) error {
+	r := runner{Plan: p, providers: map[string][]*change{}}
+	for _, c := range p.changes {
 		for _, what := range c.provides {
 			r.providers[what] = append(r.providers[what], c)
 		}
 	}
-	r.stage(ctx, false, restricts)
-	holds := r.first(func(c *change) bool { return c.Effect == restricts && c.err != nil })
-	for _, effects := range [][]effect{{restricts}, {mixed}, {neutral, widens}} {
-		if holds != nil {
-			break
-		}
-		r.stage(ctx, true, effects...)
-		holds = r.first(func(c *change) bool { return c.Effect == effects[0] && c.Action != keep && c.Result != keybatch.Done })
+	var holds *change
+	for again := true; again; {
+		writes := p.access.writes
+		holds = r.pass(ctx)
+		again = p.access.writes > writes || holds == nil && r.stuck() && p.bridge()
 	}
-	for _, c := range changes {
-		if c.Result == keybatch.Open && c.Detail == "" && holds != nil {
+	if holds == nil {
+		r.stage(ctx, true, withEffect(widens))
+	}
+	for _, c := range p.changes {
+		switch {
+		case c.Result != keybatch.Open || c.Detail != "":
+		case c.deferred:
+			c.Detail = p.whyDeferred(c.removals())
+		case holds != nil:
 			c.Detail = "held back until " + holds.String() + " is in force"
 		}
 	}
 	return r.outcome()
+}
+
+// pass widens nothing while a restriction has failed or waits for approval, and returns that restriction. The one exception is a widening
+// that the cluster demands before it accepts a restriction, such as the new approver of a larger quorum.
+func (r *runner) pass(ctx context.Context) (holds *change) {
+	r.stage(ctx, false, withEffect(restricts))
+	holds = r.first(func(c *change) bool { return c.Effect == restricts && c.err != nil })
+	for _, e := range []effect{restricts, mixed} {
+		if holds == nil {
+			r.stage(ctx, true, withEffect(e))
+			holds = r.first(func(c *change) bool {
+				return c.Effect == e && c.Action != keep && c.Result != keybatch.Done && !c.deferred
+			})
+		}
+	}
+	r.stage(ctx, holds == nil, func(c *change) bool {
+		return c.narrows || holds == nil && (c.Effect == neutral || c.Effect == widens && c.Kind != ofApproval)
+	})
+	return holds
+}
+
+func withEffect(e effect) func(*change) bool { return func(c *change) bool { return c.Effect == e } }
+
+// stuck reports whether changes wait only for each other.
+func (r *runner) stuck() bool {
+	return r.stopped == nil && r.first(func(c *change) bool { return c.err != nil || c.refusal != nil }) == nil &&
+		r.first(func(c *change) bool { return c.deferred }) != nil
 }
 
 func (r *runner) first(match func(*change) bool) *change {
@@ -51,41 +82,57 @@ func (r *runner) first(match func(*change) bool) *change {
 	return nil
 }
 
-func (r *runner) stage(ctx context.Context, mayWiden bool, effects ...effect) {
+func (r *runner) stage(ctx context.Context, mayWiden bool, match func(*change) bool) {
 	for _, c := range r.changes {
-		if slices.Contains(effects, c.Effect) {
+		if match(c) {
 			r.attempt(ctx, c, mayWiden)
 		}
 	}
 }
 
 func (r *runner) attempt(ctx context.Context, c *change, mayWiden bool) {
-	if c.Action == keep || c.tried || c.busy || c.Effect.wider() && !mayWiden {
+	if c.Action == keep || c.tried || c.busy || c.Effect.wider() && !mayWiden || c.deferred && c.deferredAt == r.access.writes {
 		return
 	}
 	c.busy = true
 	defer func() { c.busy = false }()
-	var awaited *change
-	for _, what := range c.needs {
-		for _, other := range r.providers[what] {
-			if r.attempt(ctx, other, mayWiden); other.Result != keybatch.Done && !other.busy {
-				awaited = cmp.Or(awaited, other)
-			}
-		}
-	}
+	awaited := r.provide(ctx, c, mayWiden)
 	if r.stopped = cmp.Or(r.stopped, keybatch.Interrupted(ctx)); r.stopped != nil {
 		return
 	}
-	// What does not widen is tried anyway. The cluster often accepts it, as it does a deny for a group whose new member is not approved yet.
-	var err error
-	if awaited == nil || !c.Effect.wider() {
-		err = c.write(ctx)
-	}
-	if refused := kind.Of(err); awaited != nil && (c.Effect.wider() || refused == kind.NotFound || refused == kind.Conflict) {
-		c.Detail = "waits for " + awaited.String()
+	c.deferred, c.deferredAt, c.Detail = false, r.access.writes, ""
+	if c.after != nil && c.after.Result != keybatch.Done {
+		c.deferred, c.Detail = true, "waits for "+c.after.String()
 		return
 	}
-	r.record(c, err)
+	// What does not widen is tried anyway. The cluster often accepts it, as it does a deny for a group whose new member is not approved yet.
+	// So is a grant for a group whose new member is deferred, because that member may be waiting for the grant.
+	var err error
+	tries := awaited == nil || !c.Effect.wider() || awaited.deferred && awaited.Kind == ofGroup && len(c.edits) > 0
+	if tries {
+		err = c.write(ctx)
+	}
+	var later deferral
+	switch refused := kind.Of(err); {
+	case errors.As(err, &later):
+		c.deferred, c.err = true, later.failed
+	case awaited != nil && (!tries || refused == kind.NotFound || refused == kind.Conflict):
+		c.deferred, c.Detail = awaited.deferred, "waits for "+awaited.String()
+	default:
+		r.record(c, err)
+	}
+}
+
+// provide attempts the changes that c needs, and returns one that is not done, if any. It prefers one that is more than deferred.
+func (r *runner) provide(ctx context.Context, c *change, mayWiden bool) (awaited *change) {
+	for _, what := range c.needs {
+		for _, other := range r.providers[what] {
+			if r.attempt(ctx, other, mayWiden); other.Result != keybatch.Done && !other.busy && (awaited == nil || awaited.deferred) {
+				awaited = other
+			}
+		}
+	}
+	return awaited
 }
 
 func (r *runner) record(c *change, err error) {
@@ -111,10 +158,14 @@ func (r *runner) outcome() error {
 	switch open := r.first(func(c *change) bool { return c.Result == keybatch.Open }); {
 	case r.stopped != nil:
 		return r.stopped
+	case r.Refusal() != nil && (worst == nil || kind.Of(worst.err) == kind.NeedsApproval):
+		return r.Refusal()
 	case worst != nil && worst.hidden:
 		return worst.err
 	case worst != nil:
 		return fmt.Errorf("%s: %w", worst, worst.err)
+	case r.stuck():
+		return errNoOrder(open.String())
 	case open != nil:
 		return kind.New(kind.Conflict, open.String()+" "+open.Detail, nil)
 	}

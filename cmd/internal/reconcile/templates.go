@@ -31,7 +31,7 @@ func (p *Plan) planTemplates(ctx context.Context) error {
 			if name := templateName(ca.GetName(), t); !described[name] {
 				p.extra(ofTemplate, name, "template", t.GetName(), restricts, func(ctx context.Context) error {
 					return errOf(p.client.DeleteTemplate(ctx, &vaultpb.DeleteTemplateRequest{Name: ca.GetName(), Template: t.GetName()}))
-				})
+				}).removesAccess("").issuer = ca.GetName()
 			}
 		}
 	}

@@ -13,15 +13,6 @@ import (
 	wallets "github.com/conclave-vault/conclave/vault/wallet"
 )
 
-// someAddresses shortens a long list. The file's own difference has the rest.
-func someAddresses(all []string) string {
-	const most = 20
-	if len(all) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:most], ", "), len(all)-most)
-	}
-	return strings.Join(all, ", ")
-}
-
 func (p *Plan) planLists(ctx context.Context) error {
 	for _, want := range p.want.lists {
 		l, err := p.Host.PlanList(ctx, want.about(p.Reason), want.Addresses)
@@ -44,19 +35,19 @@ func (p *Plan) planLists(ctx context.Context) error {
 			}
 			c := p.add(ofList, name, create, neutral, add).note("kind", strings.TrimSpace(want.Kind+" "+want.Chain+" "+want.Network))
 			if c.provide(subject(ofList, name)); len(l.Add) > 0 {
-				c.note("addresses", "add "+someAddresses(l.Add))
+				c.note("addresses", "add "+someOf(l.Add))
 			}
 		case len(l.Add) > 0:
-			p.add(ofList, name, update, effectOf(denies, !denies), add).note("addresses", "add "+someAddresses(l.Add)).provide(subject(ofList, name))
+			p.add(ofList, name, update, effectOf(denies, !denies), add).note("addresses", "add "+someOf(l.Add)).provide(subject(ofList, name))
 		}
 		if len(l.Remove) == 0 {
 			continue
 		}
 		var c *change
 		if write := func(ctx context.Context) error { return removing(ctx, l.Remove) }; denies {
-			c = p.extraDenial(ofList, name, "addresses", someAddresses(l.Remove), name, write)
+			c = p.extraDenial(ofList, name, "addresses", someOf(l.Remove), name, write)
 		} else {
-			c = p.extra(ofList, name, "addresses", someAddresses(l.Remove), restricts, write)
+			c = p.extra(ofList, name, "addresses", someOf(l.Remove), restricts, write).removesAccess("see the wallets' history")
 		}
 		if c.Action != keep {
 			c.Action = update

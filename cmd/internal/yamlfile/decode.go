@@ -39,7 +39,7 @@ func Decode[T any](file []byte, into *T, opt Options) error {
 	if err != nil || top == nil {
 		return err
 	}
-	return decodeTree(top, into, opt)
+	return WithOddSpace(file, decodeTree(top, into, opt))
 }
 
 func decodeTree[T any](top *yaml.Node, into *T, opt Options) error {

@@ -63,10 +63,10 @@ func Parse(file []byte) (*yaml.Node, error) {
 		if found := unquoted.FindSubmatch(text); found != nil && badStart.MatchString(err.Error()) {
 			err = fmt.Errorf("%w; a value that begins with @ or * needs quotes, as in %.80q", err, found[1])
 		}
-		return nil, err
+		return nil, WithOddSpace(text, withTab(text, err))
 	}
 	if !errors.Is(documents.Decode(new(yaml.Node)), io.EOF) {
-		return nil, ErrDocuments
+		return nil, WithOddSpace(text, ErrDocuments)
 	}
 	for _, top := range doc.Content {
 		if top.ShortTag() != nullTag {

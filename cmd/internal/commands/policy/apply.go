@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
@@ -23,9 +24,10 @@ func Commands(e *cli.Env) []*cobra.Command {
 // applier is one run of apply.
 type applier struct {
 	reconcile.Options
-	env   *cli.Env
-	path  string
-	check bool
+	idleFor *durationpb.Duration
+	env     *cli.Env
+	path    string
+	check   bool
 }
 
 func applyCommand(e *cli.Env) *cobra.Command {
@@ -33,15 +35,19 @@ func applyCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply", Short: "Create and update keys and the policy from a YAML file", Args: cobra.NoArgs,
 		Long: `Create and update keys and the policy from a YAML file. The command shows its plan and asks for confirmation. It makes the
-changes that restrict access before those that widen it. A change that needs approval opens a request, and the command exits with code
-5. If you run it again, it makes only the
-remaining changes.
+changes that restrict access before those that widen it, but keeps a grant until its replacement is in force. A change that needs
+approval opens a request, and the command exits with code 5. If you run it again, it makes only the remaining changes.
 
 It never destroys a key, and does not change keys or sections that the file omits. A change that takes a key out of a lockdown is
 marked in the plan, and needs approval. conclave help bulk describes the format of keys, conclave help policy that of the other
 sections, and conclave export writes such a file.`,
-		Example: "  conclave apply -f policy.yaml --check\n  conclave apply -f policy.yaml --prune --yes --change-rights",
-		RunE:    e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error { return a.run(cmd.Context(), c) }),
+		Example: "  conclave apply -f policy.yaml --check\n  conclave apply -f policy.yaml --prune --idle-for 90d --yes --change-rights",
+		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if a.IdleFor = a.idleFor.AsDuration(); a.IdleFor == 0 && cmd.Flags().Changed("idle-for") {
+				return cli.BadArgument("--idle-for must be longer than zero", "")
+			}
+			return a.run(cmd.Context(), c)
+		}),
 	}
 	a.Batch = keys.BatchFlags(e, c)
 	f := c.Flags()
@@ -52,6 +58,8 @@ sections, and conclave export writes such a file.`,
 	f.BoolVar(&a.ChangeRights, "change-rights", false,
 		"with --yes: also change the policy, and the users, class, usage limit and exportability of existing keys")
 	f.BoolVar(&a.Prune, "prune", false, "remove what the file's sections lack, except keys and anything that denies")
+	f.Var(cli.Period{Into: &a.idleFor}, "idle-for",
+		"change nothing if a removal cuts off a caller of this recent time, a client that fetches keys, or unknown callers; for example 90d")
 	listflag.LinesVar(f, &a.Lift, "lift", "remove a deny that the file lacks, by the `name` that the plan shows; repeatable")
 	f.StringVar(&a.Secrets, "secrets", "", "`directory` with the files PROVIDER.client_secret and PROVIDER.discovery_token")
 	f.StringVar(&a.Reason, "reason", "", "reason to record in the log for changes of the policy, and when keys move to another class")
@@ -83,10 +91,21 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 	} else {
 		err = e.WriteText(cli.PrintableLines(diff))
 	}
-	switch {
+	var omitted []reconcile.Omission
+	switch inUse := p.InUse(); {
 	case err != nil:
-	case a.DryRun || !p.Writes():
+	case a.check:
+		omitted = p.Omissions()
+		for _, o := range omitted {
+			e.Say("note: %s", o)
+		}
 		e.Say("%s", summary)
+	case a.DryRun || inUse != nil:
+		e.Say("%s", summary)
+		err = inUse
+	case !p.Writes():
+		e.Say("%s", summary)
+		err = p.Refusal()
 	case rights && !a.ChangeRights && (e.Flags.Yes || !e.Person()):
 		err = cli.BadArgument("the lines marked ! change rights, which needs separate confirmation; nothing was done",
 			"the same command with --yes --change-rights to confirm")
@@ -96,7 +115,9 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 		}
 	}
 	if e.Structured() {
-		err = cmp.Or(err, e.Print(p.Report()))
+		report := p.Report()
+		report.NotCompared = omitted
+		err = cmp.Or(err, e.Print(report))
 	}
 	if err == nil && a.check && diff != "" {
 		return cli.ErrDrift

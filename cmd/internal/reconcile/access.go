@@ -1,0 +1,310 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"sync"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// access models who may do what before a plan, after it, and at the present step. It orders the steps and describes them. It never
+// authorises anything, because the cluster checks each command itself.
+type access struct {
+	edits    map[fact]*edit
+	subjects map[string]*ruleSubject
+	people   map[string]*person
+	// classesAt has the classes of the keys within each path. nil: not all keys are known, so a path may have keys of any class.
+	classesAt map[fsm.Scope]names
+	moves     map[string][]move // by the old class, and by the new one
+	weeks     map[string]*week
+	actions   map[ruleShape]actionSet
+
+	writes  int        // that have succeeded, after each of which a deferred edit may have become safe
+	keyLock sync.Mutex // for keys, which are written side by side
+}
+
+// fact identifies a rule by its id, a member of a group, a user of a key, or without who the class of a key.
+type fact struct{ of, name, who string }
+
+func ruleFact(g *vaultpb.Grant) fact { return fact{of: ofGrant, name: g.GetId()} }
+
+// edit adds or removes one fact.
+type edit struct {
+	removes  bool
+	progress progress
+	dropped  bool // the plan keeps the fact after all
+
+	rights []*right // that it adds or removes
+	member *person  // who joins or leaves group
+	group  *ruleSubject
+}
+
+type progress int
+
+const (
+	notMade   progress = iota
+	maybeMade          // its request is open, or its command has an unknown outcome
+	made
+)
+
+// moment is a state of the cluster.
+type moment int
+
+const (
+	before moment = iota
+	now
+	after
+)
+
+// holds reports whether the fact is true at a moment, or else returns inDoubt. A fact without an edit always holds.
+func (e *edit) holds(at moment, inDoubt bool) bool {
+	switch {
+	case e == nil || e.dropped:
+		return true
+	case at == now && e.progress == maybeMade:
+		return inDoubt
+	}
+	return e.removes != (at == after || at == now && e.progress == made)
+}
+
+// right is a grant, a deny rule, a name in a key's users, or a credential's role.
+type right struct {
+	region
+	rule    *fsm.Grant
+	shape   ruleShape
+	limit   actionSet // of the rule's actions
+	subject *ruleSubject
+	edit    *edit
+	move    move // if the right is what a class's rule says about one key that changes its class
+}
+
+// move is a key that leaves or enters a class. The edit removes the fact that it has its old class.
+type move struct {
+	key    string
+	edit   *edit
+	enters bool
+}
+
+func (r *right) holds(at moment, inDoubt bool) bool {
+	return r.edit.holds(at, inDoubt) && r.move.edit.holds(at, inDoubt != r.move.enters) != r.move.enters
+}
+
+// ruleShape has all that the actions of a rule depend on.
+type ruleShape struct {
+	actions          string
+	deny, everywhere bool
+	maker, caller    fsm.Role
+}
+
+// ruleSubject is an identity, a group of the cluster, or all groups of one provider or external CA.
+type ruleSubject struct {
+	index          *index
+	rights, denies []*right
+	people         []*person
+	samples        []*person // one for each set of people whom the plan treats alike
+}
+
+type person struct {
+	who   fsm.Who
+	role  fsm.Role
+	seats []seat // the first is under their own name
+}
+
+// seat says that the rules of a subject apply to a person.
+type seat struct {
+	subject *ruleSubject
+	edit    *edit
+}
+
+func (a *access) actionsOf(r *right, role fsm.Role) actionSet {
+	shape := r.shape
+	shape.caller = role
+	set, known := a.actions[shape]
+	if !known {
+		set = actionsWhere(func(d *fsm.Deed) bool { return (shape.everywhere || d.Scoped()) && r.rule.Covers(d, role) })
+		a.actions[shape] = set
+	}
+	return set.and(r.limit)
+}
+
+// namedActions leaves out the reading that comes with any grant. Otherwise an unrelated grant on the same path would count as a
+// replacement, and delay a removal.
+func (a *access) namedActions(r *right, role fsm.Role) actionSet {
+	if r.rule.Names(fsm.ReadKey.Deed()) {
+		return a.actionsOf(r, role)
+	}
+	return a.actionsOf(r, role).minus(reading)
+}
+
+// near yields the rights of a person that may overlap a region, each with the edit of the membership through which they have it.
+func (p *person) near(r *region) iter.Seq2[*right, *edit] {
+	return func(yield func(*right, *edit) bool) {
+		for _, s := range p.seats {
+			for _, list := range s.subject.index.near(r) {
+				for _, one := range list {
+					if !yield(one, s.edit) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// affects yields the rights that an edit adds or removes, with people who have them.
+func (e *edit) affects(yield func(*person, *right) bool) {
+	if e.member != nil {
+		for _, r := range e.group.rights {
+			if !yield(e.member, r) {
+				return
+			}
+		}
+	}
+	for _, r := range e.rights {
+		for _, p := range r.subject.samples {
+			if !yield(p, r) {
+				return
+			}
+		}
+	}
+}
+
+// takes reports whether an edit takes access away through one of its rights.
+func (e *edit) takes(r *right) bool {
+	vanishes := e.removes && (e != r.move.edit || !r.move.enters)
+	return vanishes != r.rule.Deny
+}
+
+// verdict is the cluster's answer to a call at one moment.
+type verdict struct {
+	at      moment
+	allowed bool
+}
+
+// counts resolves any doubt in favour of the verdict, so that search misses no call.
+func (v verdict) counts(r *right, membership *edit) bool {
+	inDoubt := v.allowed != r.rule.Deny
+	return r.holds(v.at, inDoubt) && membership.holds(v.at, inDoubt)
+}
+
+var (
+	interruption = []verdict{{now, false}, {after, true}, {before, true}}
+	overreach    = []verdict{{after, false}, {before, false}, {now, true}}
+	loss         = []verdict{{after, false}, {before, true}}
+	gain         = []verdict{{before, false}, {after, true}}
+)
+
+// search returns those of the actions for which some call of a person within a region may get all the verdicts.
+//
+// It judges the region by the rights that contain all of it. If a verdict differs there, only a right that covers a part can change
+// it, so the search goes on in each such part. That settles the verdict, so the depth is at most the number of verdicts.
+func (a *access) search(p *person, in *region, actions actionSet, verdicts []verdict) (found actionSet) {
+	for _, v := range verdicts {
+		if actions.empty() {
+			break
+		}
+		granted, denied := a.throughout(p, in, v)
+		differing := actions.and(granted).minus(denied)
+		if v.allowed {
+			actions = actions.minus(denied)
+			differing = actions.minus(granted)
+		}
+		if actions = actions.minus(differing); differing.empty() {
+			continue
+		}
+		for r, membership := range p.near(in) {
+			if r.rule.Deny == v.allowed || !v.counts(r, membership) {
+				continue
+			}
+			if open := differing.minus(found).and(a.actionsOf(r, p.role)); !open.empty() {
+				if part := in.intersect(&r.region); a.hasKeys(part) {
+					found = found.plus(a.search(p, part, open, verdicts))
+				}
+			}
+		}
+	}
+	return found.plus(actions)
+}
+
+func (a *access) throughout(p *person, in *region, v verdict) (granted, denied actionSet) {
+	for r, membership := range p.near(in) {
+		switch {
+		case !v.counts(r, membership) || !r.contains(in):
+		case r.rule.Deny:
+			denied = denied.plus(a.actionsOf(r, p.role))
+		default:
+			granted = granted.plus(a.actionsOf(r, p.role))
+		}
+	}
+	return granted, denied
+}
+
+// hasKeys is false for a class within a path that has no key of that class.
+func (a *access) hasKeys(r *region) bool {
+	return r != nil && (r.exact || r.class == "" || r.path == fsm.Everything || a.classesAt == nil || a.classesAt[r.path][r.class])
+}
+
+// try counts an edit as made, unless that would interrupt access that exists both before and after the plan, or give access that exists
+// at neither time. The caller then makes the edit, and calls settle.
+func (a *access) try(e *edit) bool {
+	was := e.progress
+	e.progress = made
+	for p, r := range e.affects {
+		actions, harm := a.actionsOf(r, p.role), overreach
+		if e.takes(r) {
+			actions, harm = a.namedActions(r, p.role), interruption
+		}
+		if !a.search(p, &r.region, actions, harm).empty() {
+			e.progress = was
+			return false
+		}
+	}
+	return true
+}
+
+// safe is try without its effect.
+func (a *access) safe(e *edit) bool {
+	defer func(was progress) { e.progress = was }(e.progress)
+	return a.try(e)
+}
+
+// settle records the outcome of a write. After an error the edits may still have been made, or someone may execute their request.
+func (a *access) settle(edits []*edit, err error) {
+	if err == nil && len(edits) > 0 {
+		a.writes++
+		return
+	}
+	for _, e := range edits {
+		e.progress = maybeMade
+	}
+}
+
+// lost yields the grants that an edit takes from people, with the actions that the file does not give them in another way.
+func (a *access) lost(e *edit, visit func(*person, *right, actionSet)) {
+	for p, r := range e.affects {
+		if r.rule.Deny || !e.takes(r) || !r.holds(before, true) {
+			continue
+		}
+		if actions := a.search(p, &r.region, a.namedActions(r, p.role), loss); !actions.empty() {
+			visit(p, r, actions)
+		}
+	}
+}
+
+// excess describes what stays allowed, though the file takes it away, until some edits are made.
+func (a *access) excess(edits ...*edit) string {
+	var all []string
+	for _, e := range edits {
+		a.lost(e, func(p *person, r *right, actions actionSet) {
+			who := r.rule.Who
+			if e.member != nil {
+				who = p.who
+			}
+			all = append(all, fmt.Sprintf("%s %s on %s%s", fsm.Quoted(who), actions, r.rule.Scope, r.rule.Conditions()))
+		})
+	}
+	return cmp.Or(someOf(sortedSet(all)), "none")
+}

@@ -1,0 +1,229 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/cmd/internal/lookup"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+)
+
+// maxQueries bounds the questions about callers. Beyond it, one question about a wider path is cheaper.
+const maxQueries = 16
+
+// callerRecord attributes the callers of keys to the removals of a plan.
+type callerRecord struct {
+	*Plan
+	since     time.Time
+	byEdit    map[*edit]*lastUse
+	bySubject map[string][]*lastUse // of an authority, or of the templates of a CA
+
+	missing   string                  // why the whole answer may be incomplete
+	doubts    map[fsm.Scope]string    // why that of a key within the scope may be
+	handedOut map[fsm.Scope][]*region // the keys that clients fetch
+}
+
+// planLastUses reads the callers that retirement goes by. It reads each key's once, however many removals concern the key.
+func (p *Plan) planLastUses(ctx context.Context) error {
+	r := callerRecord{
+		Plan: p, byEdit: map[*edit]*lastUse{}, bySubject: map[string][]*lastUse{},
+		doubts: map[fsm.Scope]string{}, handedOut: map[fsm.Scope][]*region{},
+	}
+	if p.IdleFor > 0 {
+		r.since = time.Now().Add(-p.IdleFor)
+	}
+	if err := r.read(ctx, r.collect()); err != nil {
+		return err
+	}
+	for _, c := range p.changes {
+		if c.LastUse != nil && c.Kind == ofTemplate {
+			c.LastUse.Unknown = cmp.Or(r.missing, r.doubts[fsm.Scope(c.issuer)])
+		}
+	}
+	for _, one := range p.removals() {
+		if len(one.edits) > 0 {
+			one.use.loses = one.use.Unknown != ""
+		}
+		for _, e := range one.edits {
+			p.access.lost(e, func(who *person, right *right, actions actionSet) { r.judge(one.use, who, right, actions) })
+		}
+		if one.use.conclude(r.since); p.want.onlyKeys { // programs may read the plan of such a file line by line
+			p.Say("note: last use of what %s loses: %s", one.name, one.use)
+		}
+	}
+	return nil
+}
+
+// collect registers the removals, and returns the paths of the keys that they concern.
+func (r *callerRecord) collect() names {
+	paths := names{}
+	for _, s := range r.keys.Steps {
+		if slices.ContainsFunc(s.removals, func(e *edit) bool { return slices.ContainsFunc(e.rights, e.takes) }) {
+			s.LastUse = newLastUse("")
+		}
+	}
+	for _, one := range r.removals() {
+		for _, e := range one.edits {
+			r.byEdit[e] = one.use
+			for _, right := range e.affects {
+				paths[string(right.path)] = true
+			}
+		}
+	}
+	for _, c := range r.changes {
+		name, path := subject(ofAuthority, c.Name), string(fsm.Everything)
+		if c.Kind == ofTemplate {
+			name, path = subject(ofTemplate, c.issuer), c.issuer
+		}
+		if c.LastUse != nil && (c.Kind == ofProvider || c.Kind == ofExternal || c.Kind == ofTemplate) {
+			r.bySubject[name], paths[path] = append(r.bySubject[name], c.LastUse), true
+		}
+	}
+	return paths
+}
+
+// prefixesOf returns at most maxQueries prefixes that cover the paths and do not overlap.
+func prefixesOf(paths names) (all []string) {
+	if paths[string(fsm.Everything)] {
+		return []string{""}
+	}
+	for _, path := range slices.Sorted(maps.Keys(paths)) {
+		if len(all) == 0 || !strings.HasPrefix(path, all[len(all)-1]) {
+			all = append(all, path)
+		}
+	}
+	if len(all) <= maxQueries {
+		return all
+	}
+	common := all[0]
+	for !strings.HasPrefix(all[len(all)-1], common) {
+		common = common[:len(common)-1]
+	}
+	return []string{common}
+}
+
+func (r *callerRecord) read(ctx context.Context, paths names) error {
+	if len(paths) == 0 {
+		return nil
+	}
+	caller, err := r.has.caller()
+	if err != nil {
+		return err
+	}
+	if !caller.seesKeys && !r.want.onlyKeys {
+		r.missing = "you may not read all keys"
+	}
+	var idleFor *durationpb.Duration
+	if r.IdleFor > 0 {
+		idleFor = durationpb.New(r.IdleFor)
+	} else { // the answer is only advice
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, advice.ManyPatience)
+		defer cancel()
+	}
+	for _, prefix := range prefixesOf(paths) {
+		query := &vaultpb.ListDependantsRequest{Prefix: prefix, IdleFor: idleFor, PageSize: lookup.MaxPage}
+		answer := advice.ListDependants(ctx, r.client, query)
+		for _, v := range answer.Items {
+			r.add(v)
+		}
+		if answer.Err != nil {
+			r.missing = document.OneLine(answer.Err.Error())
+			break
+		}
+	}
+	return nil
+}
+
+func (r *callerRecord) add(v *vaultpb.VersionDependants) {
+	if fsm.KeyName(v.GetKey()).Own() {
+		return
+	}
+	key := r.access.keyRegion(v.GetKey(), cmp.Or(r.keyFacts[v.GetKey()].class, movingClass))
+	doubt := doubtOf(v)
+	for _, scope := range slices.AppendSeq([]fsm.Scope{fsm.ScopeOfClass(key.class)}, pathsAround(key.path)) {
+		if doubt != "" && r.doubts[scope] == "" {
+			r.doubts[scope] = doubt
+		}
+		if v.GetHeldBy() == string(dependence.ObjectClients) {
+			r.handedOut[scope] = append(r.handedOut[scope], key)
+		}
+	}
+	for _, c := range v.GetCallers() {
+		if fsm.Action(c.GetAction()).Deed().Grantable() {
+			r.attribute(key, &call{Who: advice.CallerName(c), Action: c.GetAction(), Key: v.GetKey(), At: c.GetLast().AsTime()})
+		}
+	}
+}
+
+func doubtOf(v *vaultpb.VersionDependants) string {
+	switch used := slices.Contains(v.GetObstacles(), string(dependence.Used)); {
+	case slices.Contains(v.GetObstacles(), string(dependence.Gap)):
+		return "the record of uses of " + v.GetKey() + " has a gap"
+	case used && v.GetCallersHidden():
+		return "you may not see the callers of " + v.GetKey()
+	case used && v.GetOtherUses() > 0:
+		return v.GetKey() + " has more callers than a node keeps"
+	}
+	return ""
+}
+
+// attribute counts a call for each removal through which it may have been made. The record has no conditions and no provider's groups.
+func (r *callerRecord) attribute(key *region, c *call) {
+	a := r.access
+	who, action := a.person(fsm.Who(c.Who)), only(fsm.Action(c.Action))
+	whole := r.bySubject[subject(ofAuthority, who.who.Authority())]
+	if fsm.Action(c.Action) == fsm.OpIssue {
+		whole = slices.Concat(whole, r.bySubject[subject(ofTemplate, c.Key)])
+	}
+	for _, use := range whole {
+		use.record(c, true)
+	}
+	for right, membership := range who.near(key) {
+		for _, e := range []*edit{right.edit, right.move.edit, membership} {
+			if r.byEdit[e] == nil || !e.takes(right) || a.actionsOf(right, who.role).and(action).empty() {
+				continue
+			}
+			had := right.rule.Deny || right.holds(before, true) && membership.holds(before, true)
+			if calls := key.intersect(&right.region); calls != nil && had {
+				r.byEdit[e].record(c, !a.search(who, calls, action, loss).empty())
+			}
+		}
+	}
+}
+
+// judge adds what the record of calls cannot show about actions that a person loses.
+func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions actionSet) {
+	scope, unrecorded := right.rule.Scope, actions.minus(recordedUses)
+	if right.exact {
+		scope = right.path
+	}
+	if !r.access.actionsOf(right, who.role).and(recordedUses).empty() { // its holder reads a key in order to use it
+		unrecorded = unrecorded.minus(keyReads)
+	}
+	if use.loses, use.Unknown = true, cmp.Or(use.Unknown, r.missing, r.doubts[scope]); use.Unknown == "" && !unrecorded.empty() {
+		use.Unknown = "callers of " + unrecorded.String() + " are not recorded"
+	}
+	if use.HandedOut != "" || actions.and(fetching).empty() {
+		return
+	}
+	for _, key := range r.handedOut[scope] {
+		if calls := key.intersect(&right.region); calls != nil && !r.access.search(who, calls, fetching, loss).empty() {
+			use.HandedOut = string(key.path)
+			return
+		}
+	}
+	if len(r.handedOut[scope]) == 0 && slices.Contains(right.rule.Actions, string(fsm.OpFetch)) { // the client has yet to create its key
+		use.HandedOut = "keys in " + string(scope)
+	}
+}
