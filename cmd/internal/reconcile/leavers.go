@@ -62,7 +62,8 @@ func (p *Plan) leave(l leavers, members []string, e effect, remark string) {
 	}
 	c := p.add(ofGroup, l.group, action, e, nil).note("members", "remove "+strings.Join(members, ", ")+remark).removesAccess(unknown)
 	c.need(subject(ofGroup, l.group), subject(ofApprovers, l.group)) // the cluster refuses to leave a rule with too few approvers
-	if l.denied {                                                    // leaving may need approval, and a later change of the rules would outdate the request
+	// Leaving may need approval, and a later change of the rules would outdate the request.
+	if l.denied {
 		c.need(subject(ofRules, "@"+l.group))
 	}
 	guard(p, c, members, memberOf(l.group), func(ctx context.Context, ready []string) error {

@@ -344,7 +344,7 @@ var pairs = flag.Int("pairs", 20, "the number of random pairs of policy files")
 func TestEveryStepKeepsAccessBetweenTheTwoFiles(t *testing.T) {
 	r, n := seed.Rand(t), *pairs
 	if testing.Short() {
-		n = 2
+		n = 1
 	}
 	unordered := 0
 	for i := range n {

@@ -39,6 +39,9 @@ func (h host) PlanList(ctx context.Context, about wallets.ListChange, addresses 
 	if err != nil {
 		return reconcile.ListPlan{}, err
 	}
+	if l.Skipped != "" {
+		h.env.Say("address list %s: %s", about.Name, l.Skipped)
+	}
 	return reconcile.ListPlan{Exists: l.Exists, Add: l.Add, Remove: l.Remove, Create: l.Create, Tighten: l.Tighten, Loosen: l.Loosen}, nil
 }
 
