@@ -31,7 +31,7 @@
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,
 //	                       spends, walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop,
 //	                       allowances, amount, addresslists, addresslistcommands, walletagain, walletdestination, walletdifference,
-//	                       walletmultisig, walletwarnings
+//	                       walletmultisig, walletwarnings, walletrefusal, walletvalidity
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey,
 //	                       bindbyname
