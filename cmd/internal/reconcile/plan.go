@@ -183,7 +183,7 @@ func invalid(of, name string, err error) error {
 
 // unlessDenied is for reading what only improves a plan. The cluster still checks the change itself.
 func unlessDenied(err error) error {
-	if kind.Of(err) == kind.Denied {
+	if k := kind.Of(err); k == kind.Denied || k == kind.Unsupported { // a node of release 0.1 has no rules or groups
 		return nil
 	}
 	return err
