@@ -1,9 +1,19 @@
 package advice
 
 import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 )
+
+// LastUse returns the latest use of any version that the catalog knows of, or nil.
+func LastUse(k *vaultpb.Key) (last *timestamppb.Timestamp) {
+	for _, v := range k.GetVersions() {
+		last = later(last, v.GetLastUsedAt())
+	}
+	return last
+}
 
 // KeyDates returns the coming dates of a key, the earliest first.
 func KeyDates(k *vaultpb.Key) []keydates.Date {

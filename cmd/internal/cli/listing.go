@@ -1,15 +1,13 @@
 package cli
 
 import (
-	"encoding/csv"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Listing prints a list of another package as its pages come: a table, CSV, or JSON. Only YAML and --field keep the whole list.
@@ -18,6 +16,7 @@ type Listing struct {
 	env   *Env
 	of    Layout
 	csv   bool
+	sheet *sheet.Writer[Object]
 	table *Table
 	begun bool
 	kept  []any
@@ -26,13 +25,8 @@ type Listing struct {
 // NewListing gives a command the flag --csv. Brief and wide are names of members; CSV has the wide ones.
 func NewListing(e *Env, c *cobra.Command, brief, wide string) *Listing {
 	l := &Listing{env: e, of: Layout{ColumnsOf(strings.Fields(brief)...), ColumnsOf(strings.Fields(wide)...)}, kept: []any{}}
-	c.Flags().BoolVar(&l.csv, "csv", false, "print CSV for a spreadsheet, with the columns of -o wide")
-	c.PreRunE = func(*cobra.Command, []string) error {
-		if l.csv && e.Structured() {
-			return BadArgument("--csv cannot be combined with -o json, -o yaml or --field", "")
-		}
-		return nil
-	}
+	l.sheet = sheet.NewWriter(sheetColumns(l.of.Wide))
+	CSVFlag(e, c, &l.csv, "print CSV for a spreadsheet, with the columns of -o wide")
 	return l
 }
 
@@ -59,7 +53,7 @@ func (l *Listing) add(rows []Object) error {
 	var b strings.Builder
 	switch {
 	case l.csv:
-		l.addCSV(&b, rows)
+		return WriteCSV(l.env, l.sheet, rows)
 	case l.streamsJSON():
 		for _, row := range rows {
 			text, err := Encode(row)
@@ -82,34 +76,16 @@ func (l *Listing) add(rows []Object) error {
 	return l.env.WriteText(b.String())
 }
 
-func (l *Listing) addCSV(b *strings.Builder, rows []Object) {
-	w := csv.NewWriter(b)
-	line := func(cell func(Column) string) {
-		cells := make([]string, len(l.of.Wide))
-		for i, c := range l.of.Wide {
-			cells[i] = cell(c)
-		}
-		_ = w.Write(cells) // a Builder does not fail
+func sheetColumns(columns []Column) (all []sheet.Column[Object]) {
+	for _, c := range columns {
+		all = append(all, sheet.Column[Object]{Name: strings.ReplaceAll(strings.ToLower(c.Title), " ", "_"), Cell: func(row Object) string {
+			if text := (Look{Wide: true}).Cell(c.Value(row)); text != Empty {
+				return text
+			}
+			return ""
+		}})
 	}
-	if !l.begun {
-		l.begun = true
-		line(func(c Column) string { return strings.ReplaceAll(strings.ToLower(c.Title), " ", "_") })
-	}
-	for _, row := range rows {
-		line(func(c Column) string { return csvCell(Look{Wide: true}.Cell(c.Value(row))) })
-	}
-	w.Flush()
-}
-
-// formula finds where a spreadsheet would begin one: at the start of a cell, or after a semicolon, at which many of them divide cells.
-var formula = regexp.MustCompile(`(^|;)([\s\p{Z}"]*[=+\-@＝＋－＠])`)
-
-// csvCell is a text that no spreadsheet runs. Whoever may describe a key chooses these texts, and an auditor opens them.
-func csvCell(text string) string {
-	if text == Empty {
-		return ""
-	}
-	return formula.ReplaceAllString(quote.Line(text), "$1'$2")
+	return all
 }
 
 // End finishes the list. In JSON and YAML the members of rest follow the items; notes go to stderr in every format.

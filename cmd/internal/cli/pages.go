@@ -60,39 +60,59 @@ func PrintList[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *E
 }
 
 func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *Env, p *Paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, of Layout) error {
-	list, got := newListing(e, of), 0
-	next := func(q Q, token string) {
-		fields := q.ProtoReflect().Descriptor().Fields()
-		q.ProtoReflect().Set(fields.ByName("page_size"), protoreflect.ValueOfInt32(p.next(got)))
-		q.ProtoReflect().Set(fields.ByName("page_token"), protoreflect.ValueOfString(token))
-	}
-	next(query, p.token)
+	list := newListing(e, of)
 	var last Object
-	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
-		if err != nil {
-			return err
-		}
+	err := eachPage(cmd, e, p, ask, query, func(reply R) (int, error) {
 		message := any(reply).(proto.Message).ProtoReflect() // any: a type parameter allows no assertion
 		last = Message(message)
 		if total := message.Descriptor().Fields().ByName("total"); total != nil && total.HasPresence() && !message.Has(total) {
 			last = last.Without("total") // the node did not count, so 0 would be wrong
 		}
 		page, _ := last.Get("items").([]any)
-		got += len(page)
-		if err := list.add(page); err != nil {
+		return len(page), list.add(page)
+	})
+	if err != nil {
+		return err
+	}
+	if last.Get("archived") == nil { // only a list that begins at the log's floor speaks of it
+		last = last.Without("archived")
+	}
+	return list.end(last.Without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
+}
+
+func (e *Env) sayMore(token string) {
+	if token != "" {
+		e.Say("there is more: %s", suggest.Command("--page-token %s", token))
+	}
+}
+
+// eachPage asks for the pages that the flags select. Show prints a page, and returns the number of its items.
+func eachPage[P any, Q client.Query[P], R client.List](
+	cmd *cobra.Command, e *Env, p *Paging, ask func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, show func(R) (int, error),
+) error {
+	got := 0
+	next := func(q Q, token string) {
+		fields := q.ProtoReflect().Descriptor().Fields()
+		q.ProtoReflect().Set(fields.ByName("page_size"), protoreflect.ValueOfInt32(p.next(got)))
+		q.ProtoReflect().Set(fields.ByName("page_token"), protoreflect.ValueOfString(token))
+	}
+	next(query, p.token)
+	for reply, err := range client.Pages(cmd.Context(), ask, query, next) {
+		if err != nil {
 			return err
 		}
-		if p.onePage() || p.limit > 0 && got >= p.limit {
+		n, err := show(reply)
+		if err != nil {
+			return err
+		}
+		if got += n; p.onePage() || p.limit > 0 && got >= p.limit {
 			break
 		}
 	}
 	if got == 0 && p.None != "" {
 		e.Say("%s", p.None)
 	}
-	if last.Get("archived") == nil { // only a list that begins at the log's floor speaks of it
-		last = last.Without("archived")
-	}
-	return list.end(last.Without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
+	return nil
 }
 
 // listing prints a list that comes in pages, in one format.
@@ -122,9 +142,8 @@ type tableListing struct {
 func (l tableListing) add(page []any) error { return l.e.WriteText(l.table.Add(objects(page))) }
 
 func (l tableListing) end(rest Object) error {
-	if token := rest.Get("next_page_token"); token != "" {
-		l.e.Say("there is more: %s", suggest.Command("--page-token %s", token))
-	}
+	token, _ := rest.Get("next_page_token").(string)
+	l.e.sayMore(token)
 	return nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -110,20 +111,34 @@ func LastFlag(c *cobra.Command, last *uint32) {
 	}
 }
 
-// ListLast prints the last n events that ask gives, of a log of that size. It reads backwards, in parts that grow: what is looked for may be rare.
+// ListLast prints the last n events that ask gives, of a log of that size.
 func ListLast(e *cli.Env, ctx context.Context, ask func(context.Context, string) (*vaultpb.EventList, error), size, n uint64, since time.Time, table cli.Layout) error {
-	found := []any{}
+	events, err := lastEvents(ctx, ask, size, n, since)
+	if err != nil {
+		return err
+	}
+	items := make([]any, len(events))
+	for i, event := range events {
+		items[i] = cli.Message(event.ProtoReflect())
+	}
+	return e.ShowItems(cli.Object{{Name: "items", Value: items}, {Name: "next_page_token", Value: ""}}, table)
+}
+
+// lastEvents reads backwards, in parts that grow: what is looked for may be rare.
+func lastEvents(
+	ctx context.Context, ask func(context.Context, string) (*vaultpb.EventList, error), size, n uint64, since time.Time,
+) (found []*vaultpb.Event, _ error) {
 	for end, length := uint64(math.MaxUint64), n; end > 0 && uint64(len(found)) < n; length *= 4 {
 		begin := size - min(size, length)
-		part := []any{}
+		var part []*vaultpb.Event
 		for leaf := begin; leaf < end; {
 			page, err := ask(ctx, strconv.FormatUint(leaf, 10))
 			if err != nil {
-				return err
+				return nil, err
 			}
 			for _, event := range page.GetItems() {
 				if at := event.GetTime().AsTime(); event.GetLeaf() < end && !at.Before(since) {
-					part = append(part, cli.Message(event.ProtoReflect()))
+					part = append(part, event)
 				} else if at.Before(since) {
 					begin = 0 // all before it are older still
 				}
@@ -134,20 +149,20 @@ func ListLast(e *cli.Env, ctx context.Context, ask func(context.Context, string)
 		}
 		found, end = append(part, found...), begin
 	}
-	found = found[len(found)-int(min(n, uint64(len(found)))):]
-	return e.ShowItems(cli.Object{{Name: "items", Value: found}, {Name: "next_page_token", Value: ""}}, table)
+	return found[len(found)-int(min(n, uint64(len(found)))):], nil
 }
 
 func logList(e *cli.Env) *cobra.Command {
 	var pages cli.Paging
 	var since, until string
 	var last uint32
+	var csv bool
 	var kept keptLog
 	query := &vaultpb.ListEventsRequest{}
 	c := &cobra.Command{
 		Use: "list", Short: "List the events in the lifecycle log, oldest first", Args: cobra.NoArgs,
 		Example: `  conclave log list -n 20
-  conclave log list --since 24h --action key.
+  conclave log list --since 24h --action key. --csv
   conclave log list --actor ada --since 2026-01-31T00:00:00Z --until 2d`,
 		RunE: kept.events(e, func(cmd *cobra.Command, list eventLister, size func() (uint64, error)) (err error) {
 			if query.Since, err = cli.ParseSince("since", since, time.Now()); err != nil {
@@ -169,6 +184,9 @@ func logList(e *cli.Env) *cobra.Command {
 				pages.None = fmt.Sprintf("no matching event has the actor %q; names are case-sensitive, so write them as log list shows them", by)
 			}
 			if !cmd.Flags().Changed("last") {
+				if csv {
+					return cli.PrintCSV(cmd, e, &pages, list, query, sheet.Events)
+				}
 				return cli.PrintList(cmd, e, &pages, list, query, eventTable)
 			}
 			leaves, err := size()
@@ -180,10 +198,18 @@ func logList(e *cli.Env) *cobra.Command {
 				from = query.GetSince().AsTime()
 			}
 			query.PageSize = cli.MaxPage
-			return ListLast(e, cmd.Context(), func(ctx context.Context, token string) (*vaultpb.EventList, error) {
+			ask := func(ctx context.Context, token string) (*vaultpb.EventList, error) {
 				query.PageToken = token
 				return list(ctx, query)
-			}, leaves, uint64(last), from, eventTable)
+			}
+			if !csv {
+				return ListLast(e, cmd.Context(), ask, leaves, uint64(last), from, eventTable)
+			}
+			events, err := lastEvents(cmd.Context(), ask, leaves, uint64(last), from)
+			if err != nil {
+				return err
+			}
+			return cli.WriteCSV(e, sheet.NewWriter(sheet.Events), events)
 		}),
 	}
 	c.Flags().StringVar(&query.Subject, "subject", "",
@@ -196,6 +222,7 @@ func logList(e *cli.Env) *cobra.Command {
 	cli.Complete(c, "action", actions()...)
 	pages.Flags(c)
 	LastFlag(c, &last)
+	cli.CSVFlag(e, c, &csv, "print CSV for a spreadsheet")
 	kept.flags(c)
 	return c
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -62,6 +63,7 @@ func useOutcome(o cli.Object) any {
 func usageList(e *cli.Env) *cobra.Command {
 	var pages cli.Paging
 	var since, until, dir, keyFile string
+	var csv bool
 	query := &vaultpb.ListUsesRequest{}
 	c := &cobra.Command{
 		Use: "list", Short: "List individual key uses from the nodes' usage logs, oldest first", Args: cobra.NoArgs,
@@ -127,7 +129,11 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 				}
 				return reply, err
 			}
-			err = cli.PrintList(cmd, e, &pages, ask, query, useTable)
+			if csv {
+				err = cli.PrintCSV(cmd, e, &pages, ask, query, sheet.Uses)
+			} else {
+				err = cli.PrintList(cmd, e, &pages, ask, query, useTable)
+			}
 			for _, m := range missing {
 				e.Say("uses of node %s are missing: %s", m.GetNode(), m.GetError())
 			}
@@ -155,6 +161,7 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 	cli.Complete(c, "action", names...)
 	cli.Complete(c, "result", "done", "not-verified", "withheld", "refused")
 	pages.Flags(c)
+	cli.CSVFlag(e, c, &csv, "print CSV for a spreadsheet")
 	e.CompleteFlag(c, "node", cli.NodeNames)
 	return c
 }

@@ -1,4 +1,4 @@
-package cli
+package sheet
 
 import (
 	"strings"
@@ -10,7 +10,7 @@ func FuzzNoCellIsAFormula(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		cell := csvCell(text)
+		cell := inert(text)
 		for part := range strings.SplitSeq(cell, ";") {
 			if strings.IndexAny(strings.TrimLeft(part, ` "`), "=+-@") == 0 || strings.ContainsAny(part, "\t\r\n") {
 				t.Fatalf("%q became %q", text, cell)
