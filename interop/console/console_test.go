@@ -141,7 +141,9 @@ func keys(t *testing.T, c *rig.Cluster) {
 
 	tabTo(t, b, "payments/api")
 	b.Press(browser.Enter)
-	await(b, "Signs the <b>receipts</b>", "demo through label users", "demo: 1 × sign", "Activate, version 1")
+	await(b, "Signs the <b>receipts</b>", "demo label users Sign", "Activate, version 1")
+	b.Click("demo")
+	b.Await("demo: sign, 1 time")
 	b.Click("What is not possible now, and why")
 	b.Await("deactivate it first")
 	look(b, "key")
@@ -157,7 +159,7 @@ func keys(t *testing.T, c *rig.Cluster) {
 	b.Await("this cannot be undone")
 	look(b, "change")
 	b.Open(address(c.Nodes[1]) + "key?name=payments/cards") // the session is good there, too
-	await(b, "Planned:", "Another version takes over.")
+	b.Await("Rotation in 20 days")
 	b.Open(address(c.Nodes[1]) + "key?name=nothing")
 	b.Await("There is no key")
 	look(b, "problem")
@@ -175,7 +177,7 @@ func withoutScript(t *testing.T, c *rig.Cluster) {
 	b.Click("payments/api")
 	b.Click("Resume…")
 	b.Fill("Reason, for the log", "it was a test")
-	b.Click("Resume")
+	b.Click("Resume version 1")
 	b.Await("suspended → active")
 	b.Click("Prove these events")
 	b.Await("This node has checked that these 5 events")
@@ -193,7 +195,7 @@ func approvals(t *testing.T, c *rig.Cluster) {
 	b.Await("It needs approval by 1 of @custodians")
 	b.Fill("Reason, for the log", "the shop has closed")
 	b.Fill("Type the key's name", "web/cookies")
-	b.Click("Destroy")
+	b.Click("Schedule destruction of version 1")
 	b.Await("Nothing is done yet")
 
 	alice.Await("key web/cookies administrator/admin asks for your approval") // her page has updated itself
@@ -369,7 +371,7 @@ func unseal(c *rig.Cluster, custodian string) string {
 func ceremonies(t *testing.T, c *rig.Cluster) {
 	b := administrator(t, c, c.Nodes[0])
 	c.Run(t, "conclave seal --reason drill --yes")
-	await(b, "0 of 3", "no key can be used there until custodians run")
+	await(b, "0 of 3", "Sealed nodes wait for custodians")
 	look(b, "cluster-sealed")
 	b.Click("Ceremonies")
 	c.Terminal(t).Background(t, unseal(c, "alice"))

@@ -151,6 +151,7 @@ func TestPasskeys(t *testing.T) {
 
 	phone.Open(page)
 	phone.Await("Approve with my passkey")
+	approvesOnAPhone(t, phone)
 	look(phone, "request-passkey")
 	phone.Eval(`{ const get = navigator.credentials.get.bind(navigator.credentials);
 		navigator.credentials.get = ({ publicKey }) => get({ publicKey: { ...publicKey, userVerification: "discouraged" } }); }`, nil)

@@ -37,10 +37,12 @@ func treasury(t *testing.T, c *rig.Cluster) {
 		t.Errorf("the address is copied as %q", copied)
 	}
 	alice.Eval(`getSelection().removeAllRanges()`, nil)
+	approvesOnAPhone(t, alice)
 	look(alice, "transfer")
 	alice.Click("Approvals")
 	alice.Click("Change the rules of wallet treasury/payouts")
 	alice.Await("per period changes from 2,000,000 to 5,000,000")
+	approvesOnAPhone(t, alice)
 	look(alice, "rules")
 
 	b := administrator(t, c, c.Nodes[0])

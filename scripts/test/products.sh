@@ -60,7 +60,7 @@ part cert-manager "cert-manager's own code issues certificates through Vault's P
 part browser "the driver of Chromium finds the faults that are planted in pages" \
   package=interop/browser install="$chromium"
 part console "the console works in Chromium" \
-  package=interop/console pages="console approvals" install="$chromium jq" \
+  package=interop/console pages="console approvals" install="$chromium fonts-liberation jq" \
   covers="transport/console/ fsm/passkey fsm/warrant/assertion vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" \
   package=interop/logins pages="login" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \

@@ -36,7 +36,7 @@ func (d Dependants) Findings() (all []Finding) {
 	var since *timestamppb.Timestamp
 	for _, v := range d.Items {
 		subject := quote.Line(fmt.Sprintf("version %d of %s", v.GetVersion(), v.GetKey()))
-		if details := dependantLines(v); len(details) > 0 {
+		if details := DependantLines(v); len(details) > 0 {
 			all = append(all, Finding{subject + " has dependants", details, true})
 		} else if v.GetRecordedSince() != nil {
 			idle = append(idle, Finding{Text: subject + " has " + noUseSince(v.GetRecordedSince())})
@@ -143,7 +143,8 @@ const whoSeesNames = "; an administrator or an auditor sees names with: "
 // UsedAfter reports whether a last use that the ledger has is a later one than that in a usage log.
 func UsedAfter(ledger, logged time.Time) bool { return ledger.Sub(logged) > dependence.LedgerSkew }
 
-func dependantLines(v *vaultpb.VersionDependants) (all []string) {
+// DependantLines has a line for each caller of a version, and for each other thing that needs it.
+func DependantLines(v *vaultpb.VersionDependants) (all []string) {
 	var named *timestamppb.Timestamp
 	for _, c := range v.GetCallers() {
 		if refusedCaller(c) {

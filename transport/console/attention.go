@@ -84,6 +84,9 @@ func (v *visit) lookAtKeys(view *clusterView) error {
 	if view.SeesAllKeys, err = v.may(string(fsm.ReadKey), string(fsm.Everything)); err != nil {
 		return err
 	}
+	if view.SeesAllEvents, err = v.may(string(fsm.ReadMisuse), string(fsm.Everything)); err != nil {
+		return err
+	}
 	if may, err := v.may(string(fsm.ReadLockdowns), ""); !may {
 		return err
 	}

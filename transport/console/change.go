@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -24,22 +25,60 @@ type keyChange struct {
 	Reason            bool // must be given
 	Final             bool // nothing undoes it, so the key's name is typed
 	action            vaultpb.KeyAction
+	will, did         string // formats for the button and the confirmation; %s stands for the versions
+}
+
+func (c keyChange) right() fsm.Action { return fsm.Action("key." + c.Name) }
+
+// changeNamed is for the names in this package's tables.
+func changeNamed(name string) keyChange {
+	return changes[slices.IndexFunc(changes, func(c keyChange) bool { return c.Name == name })]
 }
 
 // rotate is no KeyAction: it needs new material.
 const rotate = vaultpb.KeyAction_KEY_ACTION_UNSPECIFIED
 
 var changes = []keyChange{
-	{"rotate", "Rotate", "A new version takes over. Older ones still verify and decrypt.", false, false, rotate},
-	{"activate", "Activate", "A version that waits becomes active before its date.", false, false, vaultpb.KeyAction_KEY_ACTION_ACTIVATE},
-	{"suspend", "Suspend", "Its use stops on every node, until somebody resumes it.", true, false, vaultpb.KeyAction_KEY_ACTION_SUSPEND},
-	{"resume", "Resume", "The latest suspension ends.", true, false, vaultpb.KeyAction_KEY_ACTION_RESUME},
-	{"deactivate", "Deactivate", "It permanently stops signing and encrypting.", true, true, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE},
-	{"compromise", "Report a compromise", "Others may know it, so it stops " +
-		"permanently.", true, true, vaultpb.KeyAction_KEY_ACTION_COMPROMISE},
-	{"destroy", "Destroy", "After the wait of its class it is erased on every node, and nothing of it is left. What it has encrypted is lost then.", false, true, vaultpb.KeyAction_KEY_ACTION_DESTROY},
-	{"cancel-destroy", "Cancel the destruction", "It is again what it was before: suspended, deactivated or compromised. " +
-		"A deactivated KMIP object becomes usable again.", false, false, vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY},
+	{
+		Name: "rotate", Label: "Rotate", action: rotate,
+		will: "Rotate to %s", did: "Rotated to %s",
+		Does: "A new version takes over. Older ones still verify and decrypt.",
+	},
+	{
+		Name: "activate", Label: "Activate", action: vaultpb.KeyAction_KEY_ACTION_ACTIVATE,
+		will: "Activate %s", did: "Activated %s",
+		Does: "A version that waits becomes active before its date.",
+	},
+	{
+		Name: "suspend", Label: "Suspend", action: vaultpb.KeyAction_KEY_ACTION_SUSPEND, Reason: true,
+		will: "Suspend %s", did: "Suspended %s",
+		Does: "Its use stops on every node, until somebody resumes it.",
+	},
+	{
+		Name: "resume", Label: "Resume", action: vaultpb.KeyAction_KEY_ACTION_RESUME, Reason: true,
+		will: "Resume %s", did: "Resumed %s",
+		Does: "The latest suspension ends.",
+	},
+	{
+		Name: "deactivate", Label: "Deactivate", action: vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, Reason: true, Final: true,
+		will: "Deactivate %s", did: "Deactivated %s",
+		Does: "It permanently stops signing and encrypting.",
+	},
+	{
+		Name: "compromise", Label: "Report a compromise", action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: true, Final: true,
+		will: "Report the compromise of %s", did: "Reported the compromise of %s",
+		Does: "Others may know it, so it stops permanently.",
+	},
+	{
+		Name: "destroy", Label: "Destroy", action: vaultpb.KeyAction_KEY_ACTION_DESTROY, Final: true,
+		will: "Schedule destruction of %s", did: "Scheduled the destruction of %s",
+		Does: "After the waiting period of its class, it is erased on every node. What it has encrypted is then lost.",
+	},
+	{
+		Name: "cancel-destroy", Label: "Cancel the destruction", action: vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY,
+		will: "Cancel destruction of %s", did: "Cancelled the destruction of %s",
+		Does: "It is again what it was before: suspended, deactivated or compromised. A deactivated KMIP object becomes usable again.",
+	},
 }
 
 // anyReason stands in a check for the one that is yet to be typed.
@@ -48,12 +87,9 @@ const anyReason = "to be given"
 // offer is a change, and what the cluster would answer now.
 type offer struct {
 	keyChange
-	Only    uint32 // the version that it is offered for; 0: the whole key
-	Refused string
-	InUse   string // why a destruction needs the override; the other fields then assume it
-	Factor  bool   // it is refused for want of a second one
-	Needs   []string
-	After   *vaultpb.Key // nil: not known
+	permission
+	InUse string       // why a destruction needs the override; the other fields then assume it
+	After *vaultpb.Key // nil: not known
 }
 
 func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) (offer, error) {
@@ -68,7 +104,11 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		overriding.OverrideInUse = true
 		reply, err = v.CheckKeyChange(v.ctx(), overriding)
 	}
-	o.Refused, o.After, o.Factor = reply.GetRefused(), reply.GetKey(), strings.Contains(reply.GetRefused(), fsm.ShowFactor)
+	if o.Refused, o.After = reply.GetRefused(), reply.GetKey(); o.Refused != "" {
+		p, err := v.permission(c.right(), k.GetName())
+		o.Factor = p.Factor
+		return o, err
+	}
 	for _, rule := range reply.GetNeeds() {
 		needs := fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}
 		o.Needs = append(o.Needs, "approval by "+needs.Quota())
@@ -76,31 +116,11 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 	return o, err
 }
 
-// offerFor checks a change of the whole key. If the key cannot be destroyed as a whole, it offers the oldest version that can be.
-// The form lets the visitor choose another.
-func (v *visit) offerFor(c keyChange, k *vaultpb.Key) (offer, error) {
-	req := &vaultpb.ChangeKeyRequest{Name: k.GetName(), Action: c.action, Reason: anyReason}
-	whole, err := v.check(c, k, req)
-	i := slices.IndexFunc(k.GetVersions(), func(kv *vaultpb.KeyVersion) bool {
-		return fsm.StateNamed(kv.GetState()).Accepts(fsm.ActionDestroy) || advice.AwaitsOfficer(kv.GetState(), kv.GetDestroyAt() != nil)
-	})
-	if err != nil || c.action != vaultpb.KeyAction_KEY_ACTION_DESTROY || whole.Refused == "" || whole.Factor || i < 0 {
-		return whole, err
-	}
-	req.Version = k.GetVersions()[i].GetVersion()
-	one, err := v.check(c, k, req)
-	one.Only = req.GetVersion()
-	return one, err
-}
-
 // checkRotation cannot try one: that would take an HSM's new key.
 func (v *visit) checkRotation(o *offer, k *vaultpb.Key) error {
-	reply, err := v.Explain(v.ctx(), &vaultpb.ExplainRequest{Action: string(fsm.ActionOf(fsm.RotateKey{})), Path: k.GetName()})
-	switch o.Needs = reply.GetNeeds(); {
-	case !reply.GetAllowed():
-		o.Refused = strings.Join(reply.GetReasons(), "; ")
-	case slices.Contains(o.Needs, "a second factor"):
-		o.Refused = "its class needs a second factor: " + fsm.ShowFactor
+	p, err := v.permission(o.right(), k.GetName())
+	switch o.permission = p; {
+	case o.Refused != "":
 	case advice.KindOf(k).Rotation == fsm.RotatesNever:
 		o.Refused = advice.KindOf(k).WhyNotRotated()
 	case advice.KindOf(k).Rotation == fsm.RotatesByHolder:
@@ -112,7 +132,6 @@ func (v *visit) checkRotation(o *offer, k *vaultpb.Key) error {
 	case strings.HasPrefix(k.GetState(), "destroy"):
 		o.Refused = "it is " + k.GetState()
 	}
-	o.Factor = strings.Contains(o.Refused+strings.Join(o.Needs, " "), "second factor")
 	return err
 }
 
@@ -129,6 +148,48 @@ type changeView struct {
 	RequestID string
 	Typed     string // the reason
 	Here      string // for the way back from the second factor
+}
+
+// Button names the act, and the versions that it would change.
+func (c changeView) Button() string {
+	if c.action == rotate {
+		return step{c.keyChange, c.Key.GetName(), nextVersion(c.Key)}.Words()
+	}
+	return fmt.Sprintf(c.will, versionList(changedVersions(c.Key, c.After, c.Version)))
+}
+
+// changedVersions lists the versions that a change has created or changed. Only is the version that it was limited to, or 0.
+func changedVersions(before, after *vaultpb.Key, only uint32) (numbers []uint32) {
+	if only != 0 {
+		return []uint32{only}
+	}
+	old := map[uint32]*vaultpb.KeyVersion{}
+	for _, v := range before.GetVersions() {
+		old[v.GetVersion()] = v
+	}
+	for _, is := range after.GetVersions() {
+		was := old[is.GetVersion()]
+		sameDates := proto.Equal(is.GetDestroyAt(), was.GetDestroyAt()) && proto.Equal(is.GetCompromisedAt(), was.GetCompromisedAt())
+		if is.GetState() != was.GetState() || is.GetSuspendedIndex() != was.GetSuspendedIndex() || !sameDates {
+			numbers = append(numbers, is.GetVersion())
+		}
+	}
+	return numbers
+}
+
+// done says what a change did, from the cluster's answer.
+func (c keyChange) done(before, after *vaultpb.Key, only uint32) string {
+	if c.action == rotate {
+		only = nextVersion(after) - 1
+	}
+	changed := changedVersions(before, after, only)
+	did := fmt.Sprintf(c.did, versionList(changed)) + " of " + before.GetName()
+	for _, v := range after.GetVersions() {
+		if c.action == vaultpb.KeyAction_KEY_ACTION_DESTROY && v.GetDestroyAt() != nil && slices.Contains(changed, v.GetVersion()) {
+			return did + " for " + date(v.GetDestroyAt()) + ". You can cancel it until then."
+		}
+	}
+	return did + "."
 }
 
 // move is what becomes of a version.
@@ -170,7 +231,11 @@ func (v *visit) showChange(problem error) error {
 			return err
 		}
 	}
-	return v.render("change", frame{Title: c.Label + ": " + k.GetName(), Section: "keys"}.with(problem), view)
+	f := frame{Title: c.Label + ": " + k.GetName(), Section: "keys", Trail: trail(k.GetName())}
+	if view.Version != 0 {
+		f.Title += ", version " + text(view.Version)
+	}
+	return v.render("change", f.with(problem), view)
 }
 
 // consequences are those that the command line tells.
@@ -224,8 +289,8 @@ func change(v *visit) error {
 	switch {
 	case err != nil:
 		return err
-	case v.get("revision") != text(k.GetRevision()):
-		return v.showChange(kind.New(kind.Conflict, "the key has changed since you looked, perhaps by this very form. Nothing was done now; this is how it stands", nil))
+	case v.stale(k) != nil:
+		return v.showChange(v.stale(k))
 	case c.Reason && req.GetReason() == "":
 		return v.showChange(kind.New(kind.InvalidArgument, "give a reason: anyone who reads the log later needs it", nil))
 	case c.Final && v.get("confirm") != k.GetName():
@@ -238,17 +303,13 @@ func change(v *visit) error {
 		req.OverrideInUse = v.get("override") == "yes"
 		reply, err = v.ChangeKey(v.ctx(), req)
 	}
-	switch request := kind.Metadata(err)[kind.MetaRequest]; {
-	case request != "":
-		return v.redirect(to("request", "id", request))
-	case kind.Of(err) == kind.BarrierPending || kind.Of(err) == kind.Deadline || kind.Of(err) == kind.Unavailable: // it may have been done
-		return v.render("done", frame{Title: "Not confirmed yet", Section: "keys"}.with(err), &vaultpb.KeyReply{Key: k})
+	switch {
 	case err != nil:
-		return v.showChange(err)
+		return v.unfinished(err, k.GetName(), v.showChange)
 	case len(reply.GetSamePrivateKey()) > 0:
 		return v.render("done", frame{Title: "The same key has other names", Section: "keys"}, reply)
 	}
-	return v.redirect(to("key", "name", k.GetName()))
+	return v.confirmKey(k, c.done(k, reply.GetKey(), req.GetVersion()))
 }
 
 func newRequestID() string { return warrant.NewRequestID(time.Now()) }

@@ -34,13 +34,8 @@ type clusterView struct {
 	Lockdowns   []*vaultpb.Lockdown
 	SeesAllKeys bool
 	KeysMissing string // why Flagged or Lockdowns may be incomplete
-}
 
-// Calm reports whether nothing needs the visitor.
-func (c clusterView) Calm() bool {
-	items := c.Inbox.Count() + len(c.Ceremonies) + len(c.Flagged) + len(c.Lockdowns)
-	serious := slices.ContainsFunc(c.Findings, func(f finding) bool { return f.Severity != notice })
-	return items == 0 && !serious && c.Serving > 0 && c.Missing+c.KeysMissing == ""
+	SeesAllEvents bool // except those about the viewer
 }
 
 // networkView has what the nodes report about the links between them; texts are empty where they report nothing.

@@ -79,6 +79,7 @@ type Console struct {
 	local     *Local
 	mux       *http.ServeMux
 	providers *providers
+	downloads chan struct{} // has an element for each one that is running
 }
 
 // New makes a node's door. Calls go to conn with the request's context, in which the node has put who calls: see Authorization.
@@ -98,7 +99,7 @@ func New(conn grpc.ClientConnInterface, node Node) *Console {
 }
 
 func newConsole(conn grpc.ClientConnInterface) *Console {
-	c := &Console{mux: http.NewServeMux(), api: api{
+	c := &Console{mux: http.NewServeMux(), downloads: make(chan struct{}, maxDownloads), api: api{
 		vaultpb.NewKeysClient(conn), vaultpb.NewClassesClient(conn), vaultpb.NewClusterClient(conn), vaultpb.NewAccessClient(conn), vaultpb.NewApprovalsClient(conn),
 		vaultpb.NewLoginsClient(conn), vaultpb.NewIssuersClient(conn), vaultpb.NewWalletsClient(conn), vaultpb.NewLogClient(conn),
 		vaultpb.NewCeremoniesClient(conn),
@@ -110,7 +111,9 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 		"GET ceremonies": ceremonyPage, "GET requests": requestsPage, "GET request": requestPage, "POST request": decide,
 		"GET log": logPage, "GET proof": proofPage, "GET you": youPage, "POST you": showFactor, "POST you/codes": enrolCodes,
 
-		"POST acknowledge": acknowledge, "GET usage": usagePage,
+		"POST acknowledge": acknowledge, "GET usage": usagePage, "GET remedy": remedyPage, "POST remedy": applyRemedy,
+		"GET create": createPage, "POST create": create, "GET setting": settingPage, "POST setting": saveSetting,
+		"GET keys.csv": downloadKeys, "GET log.csv": downloadLog, "GET usage.csv": downloadUsage,
 	} {
 		c.handle(pattern, show)
 	}
@@ -129,13 +132,13 @@ func (c *Console) open(pattern string, show page) {
 	method, path, _ := strings.Cut(pattern, " ")
 	c.mux.HandleFunc(strings.TrimSpace(method+" "+Prefix+path), func(w http.ResponseWriter, r *http.Request) {
 		bound := patience
-		if r.Method == http.MethodPost {
+		if r.Method == http.MethodPost || strings.HasSuffix(path, ".csv") {
 			bound = changePatience
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), bound)
 		defer cancel()
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		v := &visit{Console: c, w: w, r: r.WithContext(ctx), session: c.sessionOf(r)}
+		v := &visit{Console: c, w: w, r: r.WithContext(ctx), session: c.sessionOf(r), permissions: map[right]permission{}}
 		err := v.parse()
 		if err == nil {
 			err = show(v)
@@ -197,6 +200,8 @@ type visit struct {
 	w       http.ResponseWriter
 	r       *http.Request
 	session session
+
+	permissions map[right]permission // that this page has asked for
 }
 
 func (v *visit) ctx() context.Context   { return v.r.Context() }
@@ -248,7 +253,9 @@ func (v *visit) demand(action, whose string) error {
 // frame is what stands around every page.
 type frame struct {
 	Title    string
-	Section  string   // of the navigation
+	Section  string // of the navigation
+	Trail    []crumb
+	Done     string   // what the form did that has led here
 	Live     bool     // the script loads it again every few seconds
 	Slower   uint64   // seconds that it waits longer between two loads
 	Problem  string   // with what was sent
@@ -269,7 +276,7 @@ func (f frame) with(err error) frame {
 
 func (v *visit) render(name string, f frame, data any) error {
 	var body bytes.Buffer
-	f.Who, f.Local, f.Page = v.session.Who, v.local != nil, data
+	f.Who, f.Local, f.Done, f.Page = v.session.Who, v.local != nil, v.confirmation(), data
 	if f.Who != "" && v.local == nil && v.read(v.r, warningsCookie, &f.Warnings) {
 		v.forget(warningsCookie)
 	}

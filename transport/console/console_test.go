@@ -261,7 +261,7 @@ func TestOtherOriginsAreRefused(t *testing.T) {
 	}
 	v.get("/api/v1/keys/k", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "script").says("another origin")
 	v.get("key?name=k", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "iframe").says("another origin")
-	v.get("key?name=k", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document").says("What it is")
+	v.get("key?name=k", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document").says("Versions")
 	for _, path := range []string{"", "nothing", "assets/console.js"} {
 		if h := v.get(path).last.Header; !strings.HasPrefix(h.Get("Content-Security-Policy"), "default-src 'none'; script-src 'self';") || h.Get("Cache-Control") != "no-store" {
 			t.Errorf("%q has the headers %v", path, h)
@@ -276,7 +276,7 @@ func TestLookingLeavesNoRefusals(t *testing.T) {
 	create(t, c.Client(nil), "others", "ed25519")
 	pages := map[fsm.Role][]string{
 		fsm.RoleUser:          {"!others", "to those who oversee", "This page is for", "This page is for"},
-		fsm.RoleAuditor:       {"others", "kim through label users", "This page is for", "has checked"},
+		fsm.RoleAuditor:       {"others", "kim label users Encrypt", "This page is for", "has checked"},
 		fsm.RoleAdministrator: {"others", "Suspend…", "The master key is post-quantum", "has checked"},
 	}
 	for _, role := range []fsm.Role{fsm.RoleUser, fsm.RoleAuditor, fsm.RoleAdministrator} { // the auditor sees the user's right once she has a certificate
@@ -284,6 +284,7 @@ func TestLookingLeavesNoRefusals(t *testing.T) {
 		v := loggedIn(t, c, c.Issue(role, "kim", time.Hour, 0)).says("!not known Approvals")
 		v.get("keys?q=HERS").says("hers", sees[0]).get("key?name=hers").says("note=<script>", sees[1]).get("ceremonies").says(sees[2]).get("log").says(sees[3])
 		v.get("requests?all=on").says("Nothing waits").get("you").says("You have none").get("proof?name=hers").says("has no others")
+		v.get("keys?old=on").get("create").get("setting?name=hers&set=class&class=critical").get("log.csv").get("usage.csv")
 		v.get("people").get("grants").get("keys?sort=-last-used").says(sees[0])
 		v.get("key?name=others").get("proof?name=others").get("change?name=others&do=suspend")
 		if v.get("change?name=hers&do=suspend"); role != fsm.RoleAdministrator {
@@ -326,7 +327,7 @@ func TestSearch(t *testing.T) {
 	must(admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "Pay/soon", Algorithm: "aes-256-gcm", RotateEvery: durationpb.New(48 * time.Hour), Labels: []*vaultpb.Label{{Name: "team", Value: "web"}}}))
 	v := loggedIn(t, c, c.AdminCertificate)
 	for query, want := range map[string]string{
-		"q=pay+SOON": "1 key.", "q=team%3Dweb": "1 key.", "due=on": "is rotated in", "q=^team-7/": "1 key.", "q=^7": "No key", "q=customer": "50 keys so far", "q=000011": "11 keys.",
+		"q=pay+SOON": "1 key.", "q=team%3Dweb": "1 key.", "due=on": "Rotation in", "q=^team-7/": "1 key.", "q=^7": "No key", "q=customer": "50 keys so far", "q=000011": "11 keys.",
 		"q=customer&after=after:team-97": "3 keys.", "state=suspended": "No key", "state=odd": "is not a key state",
 		"q=a+b+c+d+e+f+g+h+i": "at most 8",
 	} {
@@ -370,7 +371,10 @@ func BenchmarkSearch(b *testing.B) {
 				}
 			})
 		}
-		for _, page := range [][2]string{{"first page", ""}, {"by last use", "keys?sort=-last-used"}, {"by due date", "keys?sort=due"}} {
+		for _, page := range [][2]string{
+			{"first page", ""}, {"by last use", "keys?sort=-last-used"}, {"by due date", "keys?sort=due"}, {"list", "keys"},
+			{"old versions", "keys?old=on"}, {"one key", "key?name=" + string(filled(999))}, {"inventory", "keys.csv"},
+		} {
 			b.Run(who.name+"/"+page[0], func(b *testing.B) {
 				for b.Loop() {
 					v.get(page[1]).says("!not known", "!No answer")
@@ -472,7 +476,7 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 	v.send(http.MethodPost, "request", with(read, []string{"read", "on", "hash", ids["old"] + strings.Repeat("0", 44)})).says("another request than you have read")
 	v.send(http.MethodPost, "request", with(read, []string{"read", "on"})).says("Approved byolga")
 	ada := loggedIn(t, c, c.AdminCertificate).says("waits for you to execute it")
-	ada.post("request", "id", ids["old"], "do", "execute").says("executed").get("key?name=old").says("Version 1 is destroyed.")
+	ada.post("request", "id", ids["old"], "do", "execute").says("executed").get("key?name=old").says("Destruction in 7 days")
 	ada.post("request", "id", ids["dear"], "do", "withdraw").says("withdrawn").get("requests?all=on").says("Ended", "key dear")
 }
 
@@ -577,10 +581,11 @@ func TestNodesAtAGlance(t *testing.T) {
 				{Id: "c", Datacenter: "west", Standing: "serving", Applied: 1990, DiskTrouble: "its disk is nearly full", Voter: true, InRoster: true},
 				{Id: "d", Datacenter: "east", Standing: "unreachable", Role: "unreachable", Voter: true, InRoster: true},
 			}
+			s.Nodes[0].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(300 * time.Millisecond)}
 		}
 	}
-	v.get("").says("2 of 4 nodes use keys", "Datacenter east b sealed lags by 1,200 entries", "d unreachable Address",
-		"Datacenter west a serving leader", "c serving disk is filling up", "conclave unseal")
+	v.get("").says("not every node is healthy", "2 of 4 nodes use keys", "Datacenter east b sealed lags by 1,200 entries", "d unreachable Address",
+		"Datacenter west a serving leader its disk is slow", "Disk latency300 ms", "c serving disk is filling up", "conclave unseal")
 }
 
 func TestASealedClusterIsSaidBeforeTheClick(t *testing.T) {
@@ -609,6 +614,8 @@ func FuzzQueriesAreAnswered(f *testing.F) {
 			"keys?sort=", "keys?sort=owner&after=", "keys?sort=owner&after=owner:", "key?name=k&version=", "log?since=", "log?until=",
 			"log?subject=k&after=", "people?q=", "people?after=", "grants?who=", "grants?path=", "grants?after=",
 			"keys?owner=", "usage?key=", "usage?who=", "usage?outcome=", "usage?period=", "usage?after=", "usage?before=", "log?action=",
+			"keys?folder=", "keys?folders=", "keys?old=on&after=", "keys?old=on&q=", "keys?done=", "key?name=k&from=", "create?folder=",
+			"setting?name=k&set=", "setting?name=k&set=class&class=", "remedy?event=",
 		} {
 			if v.get(query + url.QueryEscape(value[:min(len(value), 2000)])); v.last.StatusCode >= 500 || !strings.Contains(v.body, "</html>") {
 				t.Errorf("%s: %d %s", query, v.last.StatusCode, v.body)

@@ -11,7 +11,11 @@
 //	cluster.go    the first page                attention.go  its keys and requests                 keylist.go   search and sorting
 //	keys.go       one key                       publickey.go  its public key                        updates.go   what its updates changed
 //	people.go     identities                    grants.go     grants and denies                     logfilter.go the log's search
-//	change.go     what is said before the click
+//	versions.go   a key's versions              timeline.go   their states over time                access.go    who may use a key
+//	folders.go    the list's folders            oldversions.go its view of replaced versions        download.go  lists as CSV
+//	change.go     a change of state             settings.go   class, owner and rotation             create.go    a new key
+//	permission.go what a form needs             outcome.go    what a form did
+//	verdict.go    whether all is well           events.go     misuse and its remedies
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
 //	findings.go   alerts and warnings, each once                                                    limits.go    a wallet's limits as bars
 //	usage.go      the usage log                 chart.go      uses and refusals over time

@@ -17,9 +17,11 @@ const notice, toDo = "notice", "to do"
 // or requests. The most specific of them is shown, with the alert's severity.
 type finding struct {
 	Severity string
+	Name     string         // of the condition
+	Title    string         // stands for the lines; empty: the first line does
 	Lines    []string       // what is wrong; empty for an event
 	Alert    *vaultpb.Alert // the first alert of the condition; nil if the lines come from the status
-	Event    *advice.Event  // nil unless the alert is about misuse
+	Event    *event         // nil unless the alert is about misuse
 }
 
 // conditionOf has the alerts whose condition has another name.
@@ -41,7 +43,7 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 		})
 	}
 	for _, one := range conditions {
-		f := finding{Severity: toDo, Lines: one.Lines}
+		f := finding{Severity: toDo, Name: one.Name, Title: titleOf(one), Lines: one.Lines}
 		if one.Alike && len(one.Nodes) > 1 {
 			f.Lines = []string{one.Lines[0], "the same holds for " + strings.Join(one.Nodes[1:], ", ")}
 		}
@@ -60,18 +62,18 @@ func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
 				c.Outage = a.GetWhat()
 			}
 		case a.GetEvent() != nil:
-			c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a, Event: advice.EventOf(a)})
+			c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a, Event: eventOf(a)})
 		case !c.tells(name) && !holds(cmp.Or(conditionOf[name], name), a.GetNode()):
 			if left[name] = append(left[name], a); len(left[name]) == 1 {
-				c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Alert: a})
+				c.Findings = append(c.Findings, finding{Severity: a.GetSeverity(), Name: name, Alert: a})
 			}
 		}
 	}
 	for i, f := range c.Findings {
 		c.Findings[i].Lines = slices.Concat(f.Lines, alertLines(left[f.Alert.GetName()]))
 	}
-	for _, line := range advice.Notices(c.StatusReply) {
-		c.Findings = append(c.Findings, finding{Severity: notice, Lines: []string{line}})
+	for i, line := range advice.Notices(c.StatusReply) {
+		c.Findings = append(c.Findings, finding{Severity: notice, Name: notice + text(i), Lines: []string{line}})
 	}
 	c.NoBackup = c.Backup == "" && (raised("backup-never") >= 0 || holds("backup-old", ""))
 }

@@ -42,13 +42,13 @@ func TestOnlyTheChosenVersionChanges(t *testing.T) {
 	admin := c.Client(nil)
 	create(t, admin, "k", "aes-256-gcm")
 	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
-	v := loggedIn(t, c, c.AdminCertificate).get("change?name=k&do=deactivate").says("Deactivate: the whole key")
+	v := loggedIn(t, c, c.AdminCertificate).get("change?name=k&do=deactivate").says("Deactivate versions 1 and 2")
 	link := regexp.MustCompile(`href="([^"]*)"[^>]*>Version 1 `).FindStringSubmatch(v.body)
 	if link == nil {
 		t.Fatal("no link chooses version 1")
 	}
-	v.get(html.UnescapeString(link[1])).says("Deactivate: version 1", "!Version 2: active")
-	v.send(http.MethodPost, "change", v.form("reason", "old", "confirm", "mistyped")).says("Deactivate: version 1")
+	v.get(html.UnescapeString(link[1])).says("Deactivate version 1", "!Version 2: active")
+	v.send(http.MethodPost, "change", v.form("reason", "old", "confirm", "mistyped")).says("Deactivate version 1")
 	v.send(http.MethodPost, "change", v.form("reason", "old", "confirm", "k"))
 	v.get("change?name=k&do=compromise").says("Version 1 (deactivated)", "Version 2 (active)")
 }

@@ -27,11 +27,11 @@ func TestAnOldVersionIsDestroyedWhileTheKeyIsActive(t *testing.T) {
 	create(t, admin, "k", "ed25519")
 	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
 	v := loggedIn(t, c, c.AdminCertificate)
-	v.get("key?name=k").says("!Destroy version", "deactivate it first")
+	v.get("key?name=k").says("!Schedule destruction", "deactivate it first")
 	must(admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{
 		Name: "k", Version: 1, Action: vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, Reason: "old",
 	}))
-	v.get("key?name=k").says("Destroy version 1…", "!deactivate it first")
+	v.get("key?name=k").says("Schedule destruction of version 1…", "!deactivate it first")
 	v.get("change?name=k&do=destroy&version=1")
-	v.send(http.MethodPost, "change", v.form("confirm", "k")).says("Cancel the destruction…", "!Destroy version")
+	v.send(http.MethodPost, "change", v.form("confirm", "k")).says("Cancel the destruction…", "!Schedule destruction")
 }

@@ -7,26 +7,66 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// shownLabels bounds a row of the list. The key's page has them all.
-const shownLabels = 4
+// keyFilter is what the list's address selects.
+type keyFilter struct {
+	Folder, Query, State, Class, Owner, Sort string
+	Due, Old                                 string // not empty: that view is shown
+}
+
+func (v *visit) keyFilter() keyFilter {
+	f := keyFilter{Folder: v.folder(), Query: v.get("q"), Class: v.get("class"), Old: v.get("old")}
+	if f.Old == "" {
+		f.State, f.Owner, f.Sort, f.Due = v.get("state"), v.get("owner"), v.get("sort"), v.get("due")
+	}
+	return f
+}
+
+func (f keyFilter) request() *vaultpb.ListKeysRequest {
+	q := search(f.Query)
+	q.Prefix = f.Folder + strings.TrimPrefix(q.GetPrefix(), f.Folder)
+	q.States, q.Classes, q.Owner = strings.Fields(f.State), strings.Fields(f.Class), f.Owner
+	if f.Due != "" {
+		q.DueWithin = durationpb.New(dueWithin)
+	}
+	return q
+}
+
+// With is the address of a page with this filter, and with further names and values of its query that replace the filter's.
+func (f keyFilter) With(page string, changed ...string) string {
+	values := map[string]string{
+		"folder": f.Folder, "q": f.Query, "state": f.State, "class": f.Class, "owner": f.Owner, "sort": f.Sort, "due": f.Due, "old": f.Old,
+	}
+	for pair := range slices.Chunk(changed, 2) {
+		values[pair[0]] = pair[1]
+	}
+	var query []any // as to takes it
+	for name, value := range values {
+		query = append(query, name, value)
+	}
+	return to(page, query...)
+}
+
+// Parent is the folder above the chosen one.
+func (f keyFilter) Parent() string { return parent(f.Folder) }
 
 type keysView struct {
-	Query, State, Class, Due string
-	Owner                    string
+	keyFilter
 	States, Classes          []string
+	Folders                  []string
+	FoldersFrom, MoreFolders string // page tokens
 	Keys                     []*vaultpb.Key
-	Sort                     string
-	Total                    uint64 // on all pages of a sorted list
-	Unsorted                 bool   // the node has ignored Sort
-	Next                     string
-	Problem                  string // with the search
+	Versions                 []*vaultpb.VersionDependants // in the view of old versions
+	Total                    uint64                       // on all pages of a sorted list
+	Unsorted                 bool                         // the node has ignored Sort
+	After, Next              string                       // page tokens
+	Problem                  string                       // with the search
 }
 
 // search reads the box: NAME=VALUE is a label, ^TEXT the beginning of a name, any other word a part of it.
@@ -45,7 +85,7 @@ func search(query string) *vaultpb.ListKeysRequest {
 }
 
 func keysPage(v *visit) error {
-	view := keysView{Query: v.get("q"), State: v.get("state"), Class: v.get("class"), Due: v.get("due"), Next: v.get("after")}
+	view := keysView{keyFilter: v.keyFilter(), After: v.get("after"), Next: v.get("after"), FoldersFrom: v.get("folders")}
 	classes, err := v.ListClasses(v.ctx(), &vaultpb.ListClassesRequest{})
 	if err != nil {
 		return err
@@ -56,35 +96,48 @@ func keysPage(v *visit) error {
 	for s := fsm.StatePreActive; s <= fsm.StateDestroyedCompromised; s++ {
 		view.States = append(view.States, s.String())
 	}
-	q := search(view.Query)
-	q.States, q.Classes = strings.Fields(view.State), strings.Fields(view.Class)
-	view.Sort, view.Owner = v.get("sort"), v.get("owner")
-	q.OrderBy, q.Owner = view.Sort, view.Owner
-	if view.Due != "" {
-		q.DueWithin = durationpb.New(dueWithin)
+	find := v.findKeys
+	if view.Old != "" {
+		find = v.findOld
 	}
+	if view.Folders, view.MoreFolders, err = v.subfolders(view.Folder, view.FoldersFrom); err == nil {
+		err = find(&view)
+	}
+	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
+		view.Problem, view.Next = message(err), ""
+	} else if err != nil {
+		return err
+	}
+	f := frame{Title: "Keys", Section: "keys"}
+	if view.Folder != "" {
+		f.Title += " in " + view.Folder
+	}
+	return v.render("keys", f, view)
+}
+
+func (v *visit) findKeys(view *keysView) error {
+	q := view.request()
+	q.OrderBy = view.Sort
 	for begun := time.Now(); ; {
 		q.PageToken, q.PageSize = view.Next, int32(pageSize-len(view.Keys))
 		reply, err := v.ListKeys(v.ctx(), q)
-		if kind.Of(err) == kind.InvalidArgument {
-			view.Problem = message(err)
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		owned := slices.DeleteFunc(slices.Clone(reply.GetItems()), view.ofAnother) // a node of an earlier release ignores the owner
 		view.Keys, view.Next = append(view.Keys, owned...), reply.GetNextPageToken()
-		view.Total, view.Unsorted = reply.GetTotal(), err == nil && view.Sort != "" && reply.Total == nil
+		view.Total, view.Unsorted = reply.GetTotal(), view.Sort != "" && reply.Total == nil
 		if len(owned) < len(reply.GetItems()) {
 			view.Total = 0
 		}
 		if view.Next == "" || len(view.Keys) >= pageSize || time.Since(begun) > searchTime {
-			return v.render("keys", frame{Title: "Keys", Section: "keys"}, view)
+			return nil
 		}
 	}
 }
 
-func (k keysView) ofAnother(key *vaultpb.Key) bool {
-	owner := strings.TrimPrefix(strings.TrimPrefix(k.Owner, "user/"), "foreign/")
+func (f keyFilter) ofAnother(key *vaultpb.Key) bool {
+	owner := strings.TrimPrefix(strings.TrimPrefix(f.Owner, "user/"), "foreign/")
 	return owner != "" && string(fsm.WhoOf(fsm.Actor(key.GetOwner()))) != owner
 }
 
@@ -95,15 +148,11 @@ type order struct{ Value, Label string }
 func (keysView) Orders() []order {
 	return []order{
 		{"", "name"}, {"-name", "name, Z to A"}, {"state", "state"}, {"-state", "state, Z to A"},
-		{"algorithm", "algorithm"}, {"-algorithm", "algorithm, Z to A"}, {"class", "class"}, {"owner", "owner"}, {"-owner", "owner, Z to A"},
+		{"algorithm", "algorithm"}, {"-algorithm", "algorithm, Z to A"}, {"class", "class"}, {"-class", "class, Z to A"},
+		{"owner", "owner"}, {"-owner", "owner, Z to A"},
 		{"-last-used", "recently used"}, {"last-used", "longest unused"}, {"due", "due first"}, {"-due", "due last"},
 		{"-created", "newest"}, {"created", "oldest"}, {"-changed", "state changed"}, {"destruction", "next destroyed"},
 	}
-}
-
-// Address is that of the same search in an order, from a page token on.
-func (k keysView) Address(order, after string) string {
-	return to("keys", "q", k.Query, "state", k.State, "class", k.Class, "owner", k.Owner, "due", k.Due, "sort", order, "after", after)
 }
 
 // heading is that of a column that sorts.
@@ -124,23 +173,13 @@ func (k keysView) Heading(label, order string) heading {
 	if order == "name" { // the catalog's own order needs no scan
 		order = ""
 	}
-	h.Address = k.Address(order, "")
+	h.Address = k.With("keys", "sort", order)
 	return h
-}
-
-// Labels returns those that a row shows.
-func (keysView) Labels(k *vaultpb.Key) []*vaultpb.Label {
-	return k.GetLabels()[:min(len(k.GetLabels()), shownLabels)]
 }
 
 // lastUse says when any version was last known to be used.
 func lastUse(k *vaultpb.Key) string {
-	var last *timestamppb.Timestamp
-	for _, v := range k.GetVersions() {
-		if v.GetLastUsedAt().AsTime().After(last.AsTime()) {
-			last = v.GetLastUsedAt()
-		}
-	}
+	last := advice.LastUse(k)
 	if last == nil {
 		return "none known"
 	}

@@ -1,21 +1,15 @@
 package console
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 )
 
 const (
@@ -23,23 +17,24 @@ const (
 	// searchTime is how long one search goes on through pages that a filter has left empty. Then the visitor is asked.
 	searchTime = time.Second
 	dueWithin  = 30 * day
-	// The timeline has the latest events of so many pages.
-	historyPages, shownEvents = 10, 30
-	// Uses of so long are looked at, as by the command line.
-	lastDays, shownUses = 7 * day, 10
+	// A key's history has the latest events of so many pages. Only the first few are unfolded.
+	historyPages, shownEvents, unfoldedEvents = 10, 30, 6
 )
 
 type keyView struct {
 	*vaultpb.Key
-	Halted   bool       // no node uses keys
-	Oversees bool       // the visitor may know who else uses it
-	Public   *publicKey // nil: the key has none
-	Uses     []use
-	Changes  []offer
-	Recent   recent
-	Chart    *chart // nil: the visitor may not read the usage logs
-	Timeline []moment
-	Earlier  string // what the timeline leaves out
+	Halted          bool       // no node uses keys
+	Oversees        bool       // the visitor may know who else uses it
+	Public          *publicKey // nil: the key has none
+	Rows            []versionRow
+	Older           uint32           // the version with which the next page of rows begins; 0: there is none
+	Gaps            []advice.Finding // in the record of who uses the versions
+	Access          access
+	Changes         []offer
+	Sets            map[string]bool // the settings that the visitor may change
+	Chart           *chart          // nil: the visitor may not read the usage logs
+	History, Folded []moment        // the newest first
+	Earlier         string          // what the history leaves out
 }
 
 // Decrypts reports whether data may rest under the key.
@@ -54,9 +49,23 @@ func (k keyView) Spent() bool {
 	return limit.GetOperations() > 0 && b.GetSpentOperations() >= limit.GetOperations() || limit.GetBytes() > 0 && b.GetSpentBytes() >= limit.GetBytes()
 }
 
-// Changeable reports whether the visitor is offered any change.
-func (k keyView) Changeable() bool {
-	return slices.ContainsFunc(k.Changes, func(o offer) bool { return o.Refused == "" || o.Factor })
+// Impossible returns the changes that are offered neither for the whole key nor for a version.
+func (k keyView) Impossible() []offer {
+	return slices.DeleteFunc(slices.Clone(k.Changes), func(o offer) bool {
+		return o.Offered() || slices.ContainsFunc(k.Rows, func(r versionRow) bool {
+			return slices.ContainsFunc(r.Steps, func(s step) bool { return s.Name == o.Name })
+		})
+	})
+}
+
+// OtherLabels leaves out the label of users if the table of access names all of them.
+func (k keyView) OtherLabels() []*vaultpb.Label {
+	unlisted := func(user string) bool {
+		return !slices.ContainsFunc(k.Access.Holders, func(h holder) bool { return h.Who == user })
+	}
+	return slices.DeleteFunc(slices.Clone(k.GetLabels()), func(l *vaultpb.Label) bool {
+		return l.GetName() == fsm.UsersLabel && !slices.ContainsFunc(strings.Split(l.GetValue(), ","), unlisted)
+	})
 }
 
 // troubled counts the versions that the key's own state does not tell of.
@@ -68,47 +77,6 @@ func troubled(k *vaultpb.Key) map[string]int {
 		}
 	}
 	return all
-}
-
-// dateWords describe an event of a key in the list, and in its timeline.
-var dateWords = map[keydates.Event]struct{ short, long string }{
-	keydates.Rotation:      {"is rotated", "Another version takes over."},
-	keydates.Activation:    {"becomes active", "Version # becomes active."},
-	keydates.OriginatorEnd: {"ends", "Version # signs and encrypts no more."},
-	keydates.RecipientEnd:  {"stops processing", "What version # has protected is opened no more."},
-	keydates.Destruction:   {"is destroyed", "Version # is destroyed."},
-}
-
-// due is the next thing that happens to a key by itself.
-func due(k *vaultpb.Key) string {
-	dates := advice.KeyDates(k)
-	if len(dates) == 0 {
-		return "no date"
-	}
-	next, subject := dates[0], ""
-	if next.Version != 0 && next.Version != k.GetPrimaryVersion() {
-		subject = fmt.Sprintf("version %d ", next.Version)
-	}
-	return subject + dateWords[next.Event].short + " " + when(timestamppb.New(next.At))
-}
-
-// use is something that a key is for.
-type use struct {
-	Verb    string
-	Yours   *vaultpb.ExplainReply
-	Holders []*vaultpb.Holder
-}
-
-// usesOf are the actions that a key's page shows. For an issuer that is only its main one.
-func usesOf(k *vaultpb.Key) []fsm.Action {
-	switch ops := advice.KeyOperations(k); {
-	case ops.Main == fsm.OpIssue:
-		return []fsm.Action{ops.Main}
-	case k.GetExportable() == "yes":
-		return append(slices.Clone(ops.All), fsm.OpExport)
-	default:
-		return ops.All
-	}
 }
 
 func keyPage(v *visit) error {
@@ -124,118 +92,78 @@ func keyPage(v *visit) error {
 	if view.Public, err = v.publicKey(k); err != nil {
 		return err
 	}
-	for _, action := range usesOf(view.Key) {
-		u := use{Verb: plain.Action(string(action))}
-		if u.Yours, err = v.Explain(v.ctx(), &vaultpb.ExplainRequest{Action: string(action), Path: name}); err != nil {
-			return err
-		}
-		if view.Oversees {
-			holders, err := v.WhoCan(v.ctx(), &vaultpb.WhoCanRequest{Action: string(action), Path: name})
-			if err != nil {
-				return err
-			}
-			u.Holders = holders.GetItems()
-		}
-		view.Uses = append(view.Uses, u)
+	if view.Access, err = v.access(k, view.Oversees); err != nil {
+		return err
 	}
+	if err := v.offerChanges(&view); err != nil {
+		return err
+	}
+	history, earlier := v.history(name)
+	view.showHistory(history, earlier)
+	if err := v.listVersions(&view, history); err != nil {
+		return err
+	}
+	if view.Chart, err = v.keyChart(name); err != nil {
+		return err
+	}
+	return v.render("key", frame{Title: name, Section: "keys", Trail: trail(parent(name))}, view)
+}
+
+// offerChanges finds what the visitor can do with the whole key.
+func (v *visit) offerChanges(view *keyView) error {
 	for _, c := range changes {
-		o, err := v.offerFor(c, view.Key)
+		o, err := v.check(c, view.Key, &vaultpb.ChangeKeyRequest{Name: view.GetName(), Action: c.action, Reason: anyReason})
 		if err != nil {
 			return err
 		}
 		view.Changes = append(view.Changes, o)
 	}
-	if view.Oversees {
-		view.Recent = v.recentUses(name)
+	if advice.KindName(view.Key) == "" { // it is destroyed
+		return nil
 	}
-	if view.Chart, err = v.keyChart(name); err != nil {
-		return err
+	view.Sets = map[string]bool{}
+	for name, s := range settings {
+		p, err := v.permission(s.action, view.GetName())
+		if err != nil {
+			return err
+		}
+		view.Sets[name] = p.Offered() && (name != "rotation" || advice.KindOf(view.Key).Rotation == fsm.RotatesByTime)
 	}
-	view.Timeline, view.Earlier = v.timeline(view.Key)
-	return v.render("key", frame{Title: name, Section: "keys"}, view)
+	return nil
 }
 
-// recent is who would notice if a key stopped.
-type recent struct {
-	Count   uint64
-	Lines   []*vaultpb.UseSum // the most frequent
-	More    int
-	Missing []string // why there may have been other uses
-}
+// moment is an event in a key's history.
+type moment struct{ Event *vaultpb.Event }
 
-func (v *visit) recentUses(name string) (r recent) {
-	v, cancel := v.briefly()
-	defer cancel()
-	lines := map[[3]string]*vaultpb.UseSum{}
-	for q := (&vaultpb.ReplayUsesRequest{Key: name, Since: timestamppb.New(time.Now().Add(-lastDays))}); ; {
-		page, err := v.ReplayUses(v.ctx(), q)
-		if err != nil && v.ctx().Err() != nil {
-			r.Missing = append(r.Missing, "The usage logs take too long to read here: "+
-				suggest.Command("conclave usage list --key %s", name))
-		} else if err != nil {
-			r.Missing = append(r.Missing, message(err))
-		}
-		for _, sum := range page.GetItems() {
-			r.Count += sum.GetCount()
-			alike := [3]string{sum.GetPrincipal(), sum.GetAction(), sum.GetAddress()}
-			if line := lines[alike]; line == nil {
-				lines[alike], r.Lines = sum, append(r.Lines, sum)
-			} else if line.Count += sum.GetCount(); sum.GetLast().AsTime().After(line.GetLast().AsTime()) {
-				line.Last = sum.GetLast()
-			}
-		}
-		for _, n := range page.GetUnanswered() {
-			if why := fmt.Sprintf("Uses of node %s are missing: %s", n.GetNode(), n.GetError()); !slices.Contains(r.Missing, why) {
-				r.Missing = append(r.Missing, why)
-			}
-		}
-		if q.PageToken = page.GetNextPageToken(); q.PageToken == "" {
-			break
-		}
-	}
-	slices.SortStableFunc(r.Lines, func(a, b *vaultpb.UseSum) int { return cmp.Compare(b.GetCount(), a.GetCount()) })
-	if len(r.Lines) > shownUses {
-		r.Lines, r.More = r.Lines[:shownUses], len(r.Lines)-shownUses
-	}
-	return r
-}
-
-// moment is a point of a timeline: an event, or what is planned.
-type moment struct {
-	At      *timestamppb.Timestamp
-	Event   *vaultpb.Event
-	Planned string
-}
-
-// timeline has the past from the log, and the future from the key's dates. earlier says what it leaves out.
-func (v *visit) timeline(k *vaultpb.Key) (all []moment, earlier string) {
-	q := &vaultpb.KeyHistoryRequest{Name: k.GetName(), PageSize: 1000}
+// history returns a key's events, the oldest first. Earlier says what it leaves out.
+func (v *visit) history(name string) (all []*vaultpb.Event, earlier string) {
+	q := &vaultpb.KeyHistoryRequest{Name: name, PageSize: 1000}
 	for n := 0; n == 0 || q.GetPageToken() != ""; n++ {
 		page, err := v.KeyHistory(v.ctx(), q)
 		switch {
 		case err != nil:
-			return plans(k), "Its past is not known here: " + kind.Received(err).Error()
+			return nil, "The history is not known here: " + kind.Received(err).Error()
 		case n == historyPages:
-			return plans(k), "Its past is too long for this page: " + suggest.Command("conclave key history %s", k.GetName())
+			return nil, "The history is too long for this page: " + suggest.Command("conclave key history %s", name)
 		case page.GetArchived() != nil:
 			earlier = "Earlier events may be in the archives: conclave help archive"
 		}
-		for _, e := range page.GetItems() {
-			all = append(all, moment{At: e.GetTime(), Event: e})
-		}
-		q.PageToken = page.GetNextPageToken()
+		all, q.PageToken = append(all, page.GetItems()...), page.GetNextPageToken()
 	}
-	if over := len(all) - shownEvents; over > 0 {
-		all, earlier = all[over:], fmt.Sprintf("%d events came before these: %s", over,
-			suggest.Command("conclave key history %s", k.GetName()))
-	}
-	return append(all, plans(k)...), earlier
+	return all, earlier
 }
 
-// plans are the dates ahead, the nearest first.
-func plans(k *vaultpb.Key) (all []moment) {
-	for _, d := range advice.KeyDates(k) {
-		all = append(all, moment{At: timestamppb.New(d.At), Planned: strings.Replace(dateWords[d.Event].long, "#", fmt.Sprint(d.Version), 1)})
+// showHistory leaves out the ends of barriers. The top of the page says if one is pending.
+func (k *keyView) showHistory(events []*vaultpb.Event, earlier string) {
+	var all []moment
+	for _, e := range slices.Backward(events) {
+		if e.GetAction() != string(fsm.ActionOf(fsm.CompleteBarrier{})) {
+			all = append(all, moment{e})
+		}
 	}
-	return all[:min(len(all), shownEvents)]
+	if k.Earlier = earlier; len(all) > shownEvents {
+		all, k.Earlier = all[:shownEvents], "There are earlier events: "+suggest.Command("conclave key history %s", k.GetName())
+	}
+	n := min(len(all), unfoldedEvents)
+	k.History, k.Folded = all[:n], all[n:]
 }

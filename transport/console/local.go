@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
 	"fmt"
@@ -45,7 +46,8 @@ const localCookie = "conclave"
 func (l Local) Handler(conn grpc.ClientConnInterface, port int) (_ http.Handler, link string) {
 	c, ticket, secret := newConsole(conn), rand.Text(), rand.Text()
 	host := fmt.Sprintf("%s.localhost:%d", strings.ToLower(rand.Text()), port)
-	c.local = &l
+	key := sha256.Sum256([]byte(rand.Text())) // seals confirmations
+	c.local, c.node.Secret = &l, func(string) ([]byte, error) { return key[:], nil }
 	var spent atomic.Bool
 	equal := func(given, want string) bool { return subtle.ConstantTimeCompare([]byte(given), []byte(want)) == 1 }
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -124,8 +124,10 @@ type logView struct {
 	Older, Further string // where the list goes on
 }
 
+const logReaders = "administrators, auditors, and anyone with a grant to read the log"
+
 func logPage(v *visit) error {
-	if err := v.demand(string(fsm.ReadLog), "administrators, auditors, and whom a grant lets read the log"); err != nil {
+	if err := v.demand(string(fsm.ReadLog), logReaders); err != nil {
 		return err
 	}
 	view := logView{logFilter: v.logFilter()}

@@ -199,7 +199,7 @@ func showFactor(v *visit) error {
 	if err := v.verify(); err != nil {
 		return v.showYou(err, nil)
 	}
-	return v.redirect(Prefix + cmp.Or(v.next(), "you"))
+	return v.confirm(Prefix+cmp.Or(v.next(), "you"), "Verified your second factor.")
 }
 
 func enrolCodes(v *visit) error {
@@ -219,5 +219,5 @@ func addSecurityKey(v *visit) error {
 	if err != nil {
 		return v.showYou(err, nil)
 	}
-	return v.redirect(to("you"))
+	return v.confirm(to("you"), "Added the security key.")
 }

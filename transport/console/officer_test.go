@@ -61,7 +61,7 @@ func TestSortingCoversAllPages(t *testing.T) {
 			t.Errorf("the reverse of %s is another order", order)
 		}
 	}
-	v.get("keys?sort=owner").says("230 keys, 50 on this page", "aaron users=shop none known")
+	v.get("keys?sort=owner").says("230 keys, 50 on this page", "standard aaron none known")
 	v.get("keys?sort=owner&q=000011").says("11 keys.")
 	v.get("keys?sort=size").says("cannot be sorted by").get("keys?sort=due&after=owner:0:a:b").says("is not of this order")
 
@@ -90,8 +90,8 @@ func TestTheFirstPageCountsWhatItDoesNotName(t *testing.T) {
 	must(c.Client(nil).StartLockdown(t.Context(), &vaultpb.LockdownRequest{Label: "users=shop", Reason: "intrusion"}))
 	v.get("").says("compromised team-99/", "leaked", "suspended team-98/", "<odd>", "intrusion", "!team-90/",
 		"destruction team-96/customer-0000096 version 1 will be destroyed in 34 days", "Show all 7 keys with a coming destruction")
-	if strings.Index(v.body, "leaked") > strings.Index(v.body, "nodes use keys") {
-		t.Error("the page does not lead with what needs attention")
+	if strings.Index(v.body, "leaked") < strings.Index(v.body, "nodes use keys") {
+		t.Error("the page does not lead with the health of the nodes")
 	}
 	kim := c.Issue(fsm.RoleUser, "kim", time.Hour, 0)
 	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"encrypt"}, Path: "team-90"})

@@ -70,7 +70,7 @@ func addPasskey(v *visit) error {
 	}
 	_, err := v.AddPasskey(v.ctx(), &vaultpb.AddPasskeyRequest{Name: v.get("name"), Credential: v.get("answer")})
 	if kind.Of(err) == kind.NeedsApproval {
-		return v.redirect(to("request", "id", kind.Metadata(err)[kind.MetaRequest]))
+		return v.unfinished(err, "", v.showPasskeys)
 	}
 	return v.showPasskeys(err)
 }
@@ -80,7 +80,7 @@ func revokePasskey(v *visit) error {
 	if _, err := v.RevokePasskeys(v.ctx(), revoke); err != nil {
 		return v.showPasskeys(err)
 	}
-	return v.redirect(to("passkeys"))
+	return v.confirm(to("passkeys"), "Revoked the passkey.")
 }
 
 // passkeyVerdict is the form with which a passkey decides a request.
@@ -139,5 +139,9 @@ func decideWithPasskey(v *visit) error {
 	if err != nil {
 		return v.showRequest(err)
 	}
-	return v.redirect(to("request", "id", v.get("id")))
+	did := decisions["reject"]
+	if v.get("verdict") == "approve" {
+		did = decisions["approve"]
+	}
+	return v.confirm(to("request", "id", v.get("id")), did+" request "+v.get("id")+".")
 }

@@ -42,6 +42,11 @@ type request struct {
 // Open reports whether it has not ended.
 func (r request) Open() bool { return r.GetState() == "waiting" || r.GetState() == "approved" }
 
+// Creates reports whether the viewer can execute the request here by creating its key.
+func (r request) Creates() bool {
+	return r.Yours && r.GetState() == "approved" && creationOf(r.Brief.Command) != nil
+}
+
 func (v *visit) requestOf(shown *vaultpb.ChangeRequest) (request, error) {
 	b, err := approval.Read(shown, time.Now())
 	if err != nil {
@@ -166,6 +171,8 @@ func decide(v *visit) error {
 		return err
 	}
 	switch do := v.get("do"); {
+	case do == "execute" && r.Creates():
+		return v.createKey(creationOf(r.Brief.Command), v.showRequest)
 	case do == "execute":
 		_, err = v.ExecuteRequest(v.ctx(), &vaultpb.ExecuteRequestRequest{RequestId: newRequestID(), Id: r.GetId()})
 	case do == "withdraw" && r.Yours:
@@ -183,5 +190,7 @@ func decide(v *visit) error {
 	if err != nil {
 		return v.showRequest(err)
 	}
-	return v.redirect(to("request", "id", r.GetId()))
+	return v.confirm(to("request", "id", r.GetId()), decisions[v.get("do")]+": "+r.Brief.Headline+".")
 }
+
+var decisions = map[string]string{"execute": "Executed", "withdraw": "You withdrew", "approve": "You approved", "reject": "You rejected"}

@@ -68,31 +68,38 @@ func (c *Console) cipher() (cipher.AEAD, error) {
 // read reports whether the request has a cookie that a member has sealed under this name, and that has not ended.
 func (c *Console) read(r *http.Request, name string, into any) bool {
 	cookie, err := r.Cookie(name)
-	if err != nil {
-		return false
-	}
+	return err == nil && c.unseal(name, cookie.Value, into)
+}
+
+// unseal reports whether seal has made a text for this purpose, and the text has not expired.
+func (c *Console) unseal(purpose, text string, into any) bool {
 	aead, err := c.cipher()
 	if err != nil {
 		return false
 	}
-	box, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
-	plain, err := aead.Open(nil, nil, box, []byte(name))
+	box, _ := base64.RawURLEncoding.DecodeString(text)
+	plain, err := aead.Open(nil, nil, box, []byte(purpose))
 	var s sealed
 	return err == nil && json.Unmarshal(plain, &s) == nil && time.Now().Before(s.Until) && json.Unmarshal(s.Value, into) == nil
 }
 
 // keep gives the browser a cookie until it is closed, and for life at most.
 func (v *visit) keep(name string, value any, life time.Duration) error {
-	aead, err := v.cipher()
+	box, err := v.seal(name, value, life)
+	if err == nil {
+		http.SetCookie(v.w, cookie(name, box))
+	}
+	return err
+}
+
+// seal encrypts any value that has a JSON form.
+func (c *Console) seal(purpose string, value any, life time.Duration) (string, error) {
+	aead, err := c.cipher()
 	if err != nil {
-		return err
+		return "", err
 	}
 	plain, err := json.Marshal(map[string]any{"u": time.Now().Add(life), "v": value})
-	if err != nil {
-		return err
-	}
-	http.SetCookie(v.w, cookie(name, base64.RawURLEncoding.EncodeToString(aead.Seal(nil, nil, plain, []byte(name)))))
-	return nil
+	return base64.RawURLEncoding.EncodeToString(aead.Seal(nil, nil, plain, []byte(purpose))), err
 }
 
 func (v *visit) forget(name string) {

@@ -229,7 +229,8 @@ func (v *visitor) crawl(seen map[string]bool) {
 	v.Helper()
 	for queue, visited := []string{"/console/"}, map[string]bool{}; len(queue) > 0; queue = queue[1:] {
 		address := must(url.Parse(queue[0]))
-		if visited[queue[0]] || strings.Contains(queue[0], "/assets/") || address.Query().Has("actor") {
+		isFile := strings.Contains(queue[0], "/assets/") || strings.HasSuffix(address.Path, ".csv")
+		if visited[queue[0]] || isFile || address.Query().Has("actor") {
 			continue
 		}
 		visited[queue[0]], seen[address.Path] = true, true
@@ -277,7 +278,7 @@ func TestNoPageShowsTextForPrograms(t *testing.T) {
 	}
 	v.crawl(seen)
 	v.get("/console/").says(typed).get("usage").says(typed)
-	const pages = "keys key change incident wallets wallet people grants ceremonies requests request log proof usage you"
+	const pages = "keys key create setting change incident wallets wallet people grants ceremonies requests request log proof usage you"
 	for page := range strings.FieldsSeq(pages) {
 		if !seen["/console/"+page] {
 			t.Errorf("no link leads to %s", page)
@@ -313,7 +314,7 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 			s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: "backup-never", Severity: "notice", What: "no node has a record of a backup"})
 		}
 	}
-	v.get("/console/").says("critical Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
+	v.get("/console/").says("critical Sealed nodes wait", "Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
 		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that",
 		"A drill is due for alice", "Node n2 has not unsealed itself: no key The same holds for n3")
 }

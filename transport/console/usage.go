@@ -92,11 +92,31 @@ func (u usageView) address(after, before string) string {
 	return to("usage", "key", u.Key, "who", u.Who, "outcome", u.Outcome, "period", u.Period, "after", after, "before", before)
 }
 
+func (v *visit) usageFilter() usageView {
+	return usageView{Key: v.get("key"), Who: v.get("who"), Outcome: v.get("outcome"), Period: cmp.Or(v.get("period"), "24h")}
+}
+
+// request returns the filter as a query, and an empty chart of its period.
+func (u usageView) request() (*vaultpb.ListUsesRequest, *chart, error) {
+	p, err := periodOf(u.Period)
+	if err != nil {
+		return nil, nil, err
+	}
+	c := newChart(p, time.Now())
+	q := &vaultpb.ListUsesRequest{Key: u.Key, Actor: u.Who, Since: timestamppb.New(c.since)}
+	if u.Outcome != "" {
+		q.Outcomes = []string{u.Outcome}
+	}
+	return q, c, nil
+}
+
+const usageReaders = "administrators, auditors, and anyone with a grant to read the usage logs"
+
 func usagePage(v *visit) error {
-	if err := v.demand(string(fsm.ReadUses), "administrators, auditors, and anyone with a grant to read the usage logs"); err != nil {
+	if err := v.demand(string(fsm.ReadUses), usageReaders); err != nil {
 		return err
 	}
-	view := usageView{Key: v.get("key"), Who: v.get("who"), Outcome: v.get("outcome"), Period: cmp.Or(v.get("period"), "24h")}
+	view := v.usageFilter()
 	err := v.findUses(&view)
 	if err != nil && kind.Of(err) != kind.InvalidArgument && kind.Of(err) != kind.NotFound {
 		return err
@@ -105,15 +125,12 @@ func usagePage(v *visit) error {
 }
 
 func (v *visit) findUses(view *usageView) error {
-	p, err := periodOf(view.Period)
+	q, c, err := view.request()
 	if err != nil {
 		return err
 	}
-	c, after := newChart(p, time.Now()), v.get("after")
-	q := &vaultpb.ListUsesRequest{Key: view.Key, Actor: view.Who, Since: timestamppb.New(c.since), PageToken: after}
-	if view.Outcome != "" {
-		q.Outcomes = []string{view.Outcome}
-	}
+	after := v.get("after")
+	q.PageToken = after
 	if before, err := strconv.ParseInt(v.get("before"), 10, 64); err == nil {
 		q.Until = timestamppb.New(time.Unix(0, before))
 	}

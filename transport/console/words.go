@@ -29,13 +29,13 @@ var words = template.FuncMap{
 	"to": to, "due": due, "troubled": troubled, "date": date, "when": when,
 	"span": plain.Roughly, "number": plain.Number[uint64], "size": plain.Size,
 	"tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
-	"who":     func(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) },
+	"who":     who,
 	"command": suggest.Command,
 	"join":    func(all []string) string { return strings.Join(all, ", ") },
 	"past":    func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
-	"lastUse": lastUse, "counted": plain.Count, "clip": clip, "release": advice.Release, "keyKind": advice.KindName,
-	"place": advice.Place,
+	"lastUse": lastUse, "counted": plain.Count, "release": advice.Release, "keyKind": advice.KindName,
+	"place": advice.Place, "rotation": rotation, "controls": controls, "callers": callers, "lastUsedAt": advice.LastUse,
 
 	"action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
 	"approvedBy": approval.ApprovedBy, "grouped": approval.Grouped, "checksummed": approval.Checksummed,
@@ -52,20 +52,14 @@ var headings = map[string]string{
 // actionName takes any, because templates have actions both as fsm.Action and as strings.
 func actionName(action any) string { return plain.Action(text(action)) }
 
+func who(actor string) string { return cmp.Or(string(fsm.WhoOf(fsm.Actor(actor))), actor) }
+
 func text(value any) string { return fmt.Sprint(value) }
 
 // date is in UTC, like the logs and the command line.
 func date(t *timestamppb.Timestamp) string { return plain.Time(t.AsTime()) }
 
 func when(t *timestamppb.Timestamp) string { return plain.FromNow(time.Until(t.AsTime())) }
-
-// clip shortens a text for a table's cell.
-func clip(s string) string {
-	if short := fmt.Sprintf("%.40s", s); short != s {
-		return short + "…"
-	}
-	return s
-}
 
 // tone is the colour of a state. The word always stands beside it.
 func tone(state string) string {

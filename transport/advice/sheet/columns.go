@@ -3,12 +3,12 @@ package sheet
 import (
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -90,7 +90,7 @@ func number[T any, N uint32 | uint64](of func(T) N) func(T) string {
 func instant[T any](of func(T) *timestamppb.Timestamp) func(T) string {
 	return func(row T) string {
 		if at := of(row); at != nil {
-			return at.AsTime().Format(time.RFC3339)
+			return plain.Stamp(at.AsTime())
 		}
 		return ""
 	}

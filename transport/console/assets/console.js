@@ -13,16 +13,21 @@ export const load = (address) => new Promise((resolve) => {
   request.send();
 });
 
+// identity finds a control again after an update, so that the keyboard keeps its place.
+const identity = (control) => [control.tagName, control.closest("[id]").id, control.href, control.value].join(" ");
+
 // update takes over the live parts that have changed, and reports whether the page had them: a login page has not.
+// What the viewer has unfolded stays so.
 function update(fresh) {
   const parts = [...document.querySelectorAll("[data-live]")];
   if (!parts.every((part) => fresh?.getElementById(part.id))) return false;
   for (const part of parts) {
     const next = fresh.getElementById(part.id);
+    for (const open of part.querySelectorAll("details[id][open]")) fresh.getElementById(open.id)?.setAttribute("open", "");
     if (next.innerHTML === part.innerHTML) continue;
-    const focused = part.contains(document.activeElement) && document.activeElement.href;
+    const focused = part.contains(document.activeElement) && identity(document.activeElement);
     part.replaceChildren(...next.childNodes);
-    [...part.querySelectorAll("a")].find((link) => link.href === focused)?.focus({ preventScroll: true });
+    [...part.querySelectorAll("a, summary, button")].find((control) => identity(control) === focused)?.focus({ preventScroll: true });
   }
   return true;
 }
