@@ -129,7 +129,8 @@ func (c SetRescue) terms() []Term {
 	p := cmp.Or(c.Plan, &RescuePlan{})
 	on := func(chain uint64) Phrase { return optional(chain != 0, " on chain ", chain) }
 	all := []Term{
-		{"name", c.Name}, {"pays", Phrase{"any amount of each asset that a rescue can move to ", Address(p.To)}}, {"signed by", p.By}, {"open for", p.For},
+		{"name", c.Name}, {"pays", Phrase{"any amount of each asset that a rescue can move to ", Address(p.To)}},
+		{"signed by", p.By}, {"open for", p.For},
 	}
 	all = appendSet(all, "addresses", optional(p.Addresses > 0, "the first ", p.Addresses))
 	for _, b := range p.Budgets {

@@ -20,6 +20,7 @@ var mayKnowAChain = []string{
 	"vault/wallet/chains.go",                // the list
 	"vault/wallet/hd/",                      // BIP-32, which the chains on secp256k1 share
 	"vault/wallet/anychain/",                // the forms of address in sanctions files
+	"transport/advice/approval/chainids.go", // the names that people know chain IDs by
 	"transport/ethereum/",                   // Ethereum's own JSON-RPC
 	"cmd/internal/commands/bench/wallet.go", // a client that sends Ethereum transactions
 }
