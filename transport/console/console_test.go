@@ -327,7 +327,8 @@ func TestSearch(t *testing.T) {
 	must(admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "Pay/soon", Algorithm: "aes-256-gcm", RotateEvery: durationpb.New(48 * time.Hour), Labels: []*vaultpb.Label{{Name: "team", Value: "web"}}}))
 	v := loggedIn(t, c, c.AdminCertificate)
 	for query, want := range map[string]string{
-		"q=pay+SOON": "1 key.", "q=team%3Dweb": "1 key.", "due=on": "Rotation in", "q=^team-7/": "1 key.", "q=^7": "No key", "q=customer": "50 keys so far", "q=000011": "11 keys.",
+		"q=pay+SOON": "1 key.", "q=team%3Dweb": "1 key.", "due=on": "Rotation in", "q=^team-7/": "1 key.", "q=^7": "No key",
+		"q=customer": "50 keys so far", "q=000011": "11 keys.",
 		"q=customer&after=after:team-97": "3 keys.", "state=suspended": "No key", "state=odd": "is not a key state",
 		"q=a+b+c+d+e+f+g+h+i": "at most 8",
 	} {
@@ -584,7 +585,8 @@ func TestNodesAtAGlance(t *testing.T) {
 			s.Nodes[0].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(300 * time.Millisecond)}
 		}
 	}
-	v.get("").says("not every node is healthy", "2 of 4 nodes use keys", "Datacenter east b sealed lags by 1,200 entries", "d unreachable Address",
+	v.get("").says("not every node is healthy", "2 of 4 nodes use keys",
+		"Datacenter east b sealed lags by 1,200 entries", "d unreachable Address",
 		"Datacenter west a serving leader its disk is slow", "Disk latency300 ms", "c serving disk is filling up", "conclave unseal")
 }
 

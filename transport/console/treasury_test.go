@@ -314,7 +314,8 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 			s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: "backup-never", Severity: "notice", What: "no node has a record of a backup"})
 		}
 	}
-	v.get("/console/").says("critical Sealed nodes wait", "Sealed: n2, n3;", "!the node is sealed", "Nodes n2, n3: its clock is late", "!Said twice",
+	v.get("/console/").says("critical Sealed nodes wait", "Sealed: n2, n3;", "!the node is sealed",
+		"Nodes n2, n3: its clock is late", "!Said twice",
 		"Pay 700,000 USDC", "compromised lost", "destruction k", "No node has a record of a backup", "!No backup that",
 		"A drill is due for alice", "Node n2 has not unsealed itself: no key The same holds for n3")
 }

@@ -16,6 +16,16 @@ export const load = (address) => new Promise((resolve) => {
 // identity finds a control again after an update, so that the keyboard keeps its place.
 const identity = (control) => [control.tagName, control.closest("[id]").id, control.href, control.value].join(" ");
 
+// patch replaces only the nodes that differ, so that a changing time or latency leaves the controls around it in place.
+function patch(old, next) {
+  const children = [...next.childNodes];
+  if (children.length !== old.childNodes.length) return old.replaceChildren(...children);
+  [...old.childNodes].forEach((child, i) => {
+    if (child.cloneNode().isEqualNode(children[i].cloneNode())) patch(child, children[i]);
+    else child.replaceWith(children[i]);
+  });
+}
+
 // update takes over the live parts that have changed, and reports whether the page had them: a login page has not.
 // What the viewer has unfolded stays so.
 function update(fresh) {
@@ -26,7 +36,8 @@ function update(fresh) {
     for (const open of part.querySelectorAll("details[id][open]")) fresh.getElementById(open.id)?.setAttribute("open", "");
     if (next.innerHTML === part.innerHTML) continue;
     const focused = part.contains(document.activeElement) && identity(document.activeElement);
-    part.replaceChildren(...next.childNodes);
+    patch(part, next);
+    if (part.contains(document.activeElement)) continue;
     [...part.querySelectorAll("a, summary, button")].find((control) => identity(control) === focused)?.focus({ preventScroll: true });
   }
   return true;
