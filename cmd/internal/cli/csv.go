@@ -11,12 +11,16 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
-// CSVFlag gives a command the flag --csv.
+// CSVFlag gives a command the flag --csv. Call it after anything else that sets PreRunE.
 func CSVFlag(e *Env, c *cobra.Command, into *bool, usage string) {
 	c.Flags().BoolVar(into, "csv", false, usage)
-	c.PreRunE = func(*cobra.Command, []string) error {
+	earlier := c.PreRunE
+	c.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if *into && e.Structured() {
 			return BadArgument("--csv cannot be combined with -o json, -o yaml or --field", "")
+		}
+		if earlier != nil {
+			return earlier(cmd, args)
 		}
 		return nil
 	}

@@ -222,8 +222,8 @@ func logList(e *cli.Env) *cobra.Command {
 	cli.Complete(c, "action", actions()...)
 	pages.Flags(c)
 	LastFlag(c, &last)
-	cli.CSVFlag(e, c, &csv, "print CSV for a spreadsheet")
 	kept.flags(c)
+	cli.CSVFlag(e, c, &csv, "print CSV for a spreadsheet")
 	return c
 }
 
