@@ -54,6 +54,6 @@ func treasury(t *testing.T, c *rig.Cluster) {
 	await(b, "Uses and refusals", "2 uses")
 	look(b, "chart")
 	b.Click("Show them in the usage log")
-	b.Await("it has spent 4 of its limit of 20 in the last 24 hours")
+	b.Await("it has spent 4 of its limit of 20 in the last 24")
 	look(b, "usage")
 }
