@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -40,6 +41,7 @@ type edit struct {
 	rights []*right // that it adds or removes
 	member *person  // who joins or leaves group
 	group  *ruleSubject
+	copies []*right // of group, which a member who leaves may get as temporary grants
 }
 
 type progress int
@@ -101,7 +103,8 @@ type ruleShape struct {
 
 // ruleSubject is an identity, a group of the cluster, or all groups of one provider or external CA.
 type ruleSubject struct {
-	index          *index
+	byGroup        map[string]*index // by the provider's group, if any
+	shelves        []shelf
 	rights, denies []*right
 	people         []*person
 	samples        []*person // one for each set of people whom the plan treats alike
@@ -139,13 +142,33 @@ func (a *access) namedActions(r *right, role fsm.Role) actionSet {
 	return a.actionsOf(r, role).minus(reading)
 }
 
-// near yields the rights of a person that may overlap a region, each with the edit of the membership through which they have it.
-func (p *person) near(r *region) iter.Seq2[*right, *edit] {
+// near yields those rights of a person that may overlap a region, and that are on the chosen shelves. Each comes with the edit of the
+// membership through which they have it.
+func (p *person) near(r *region, chosen func(shelf, seat) bool) iter.Seq2[*right, *edit] {
 	return func(yield func(*right, *edit) bool) {
 		for _, s := range p.seats {
-			for _, list := range s.subject.index.near(r) {
-				for _, one := range list {
+			for _, on := range s.subject.shelves {
+				if !chosen(on, s) {
+					continue
+				}
+				for one := range on.index.near(r) {
 					if !yield(one, s.edit) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// around is like near for the rights that contain all of a region.
+func (p *person) around(r *region) iter.Seq2[*right, *edit] {
+	return func(yield func(*right, *edit) bool) {
+		groups := append([]string{""}, r.groups...)
+		for _, s := range p.seats {
+			for _, group := range groups {
+				for one := range s.subject.byGroup[group].above(r) {
+					if one.contains(r) && !yield(one, s.edit) {
 						return
 					}
 				}
@@ -215,8 +238,11 @@ func (a *access) search(p *person, in *region, actions actionSet, verdicts []ver
 		if actions = actions.minus(differing); differing.empty() {
 			continue
 		}
-		for r, membership := range p.near(in) {
-			if r.rule.Deny == v.allowed || !v.counts(r, membership) {
+		for r, membership := range p.near(in, p.mayDecide(in, v)) {
+			if differing.minus(found).empty() {
+				break
+			}
+			if !v.counts(r, membership) {
 				continue
 			}
 			if open := differing.minus(found).and(a.actionsOf(r, p.role)); !open.empty() {
@@ -229,10 +255,25 @@ func (a *access) search(p *person, in *region, actions actionSet, verdicts []ver
 	return found.plus(actions)
 }
 
+// mayDecide chooses the shelves whose rights may bring about a verdict in a part of a region. A search is for calls whose verdict
+// changes over time, and within a grant that always holds, only a change of denies can cause that.
+func (p *person) mayDecide(in *region, v verdict) func(shelf, seat) bool {
+	changes := func(on shelf, s seat) bool { return on.edited || s.edit != nil }
+	deniesChange := false
+	for range p.near(in, func(on shelf, s seat) bool { return on.deny && changes(on, s) }) {
+		deniesChange = true
+		break
+	}
+	return func(on shelf, s seat) bool {
+		absent := on.added && v.at == before || on.removed && v.at == after
+		return on.deny != v.allowed && !absent && (on.deny || deniesChange || changes(on, s))
+	}
+}
+
 func (a *access) throughout(p *person, in *region, v verdict) (granted, denied actionSet) {
-	for r, membership := range p.near(in) {
+	for r, membership := range p.around(in) {
 		switch {
-		case !v.counts(r, membership) || !r.contains(in):
+		case !v.counts(r, membership):
 		case r.rule.Deny:
 			denied = denied.plus(a.actionsOf(r, p.role))
 		default:
@@ -297,14 +338,38 @@ func (a *access) lost(e *edit, visit func(*person, *right, actionSet)) {
 // excess describes what stays allowed, though the file takes it away, until some edits are made.
 func (a *access) excess(edits ...*edit) string {
 	var all []string
+	say := func(who string, r *right, actions actionSet) {
+		if !actions.empty() {
+			all = append(all, fmt.Sprintf("%s %s on %s%s", who, actions, r.rule.Scope, r.rule.Conditions()))
+		}
+	}
 	for _, e := range edits {
+		ofAll := map[*right]actionSet{}
 		a.lost(e, func(p *person, r *right, actions actionSet) {
-			who := r.rule.Who
-			if e.member != nil {
-				who = p.who
+			switch {
+			case e.member != nil:
+				say(fsm.Quoted(p.who), r, actions)
+			case !r.rule.Who.IsGroup() || r.group() != "":
+				say(fsm.Quoted(r.rule.Who), r, actions)
+			default:
+				if _, known := ofAll[r]; !known {
+					ofAll[r] = a.lostByAll(r)
+					say(fsm.Quoted(r.rule.Who), r, ofAll[r])
+				}
+				say("members such as "+fsm.Quoted(p.who), r, actions.minus(ofAll[r]))
 			}
-			all = append(all, fmt.Sprintf("%s %s on %s%s", fsm.Quoted(who), actions, r.rule.Scope, r.rule.Conditions()))
 		})
 	}
 	return cmp.Or(someOf(sortedSet(all)), "none")
+}
+
+// lostByAll returns the actions of a group's grant that each of its present members loses.
+func (a *access) lostByAll(r *right) actionSet {
+	actions := allActions
+	for _, p := range r.subject.samples {
+		if slices.ContainsFunc(p.seats, func(s seat) bool { return s.subject == r.subject && s.edit.holds(before, true) }) {
+			actions = a.search(p, &r.region, actions.and(a.namedActions(r, p.role)), loss)
+		}
+	}
+	return actions
 }

@@ -35,7 +35,7 @@ func folded(who fsm.Who) string {
 
 func (a *access) subjectNamed(name string) *ruleSubject {
 	if a.subjects[name] == nil {
-		a.subjects[name] = &ruleSubject{}
+		a.subjects[name] = &ruleSubject{byGroup: map[string]*index{}}
 	}
 	return a.subjects[name]
 }
@@ -118,10 +118,7 @@ func (a *access) addRule(g *fsm.Grant, e *edit) {
 
 func (r *right) register() {
 	s := r.subject
-	if s.index == nil {
-		s.index = &index{at: map[fsm.Scope]*bucket{}, below: map[fsm.Scope]*bucket{}}
-	}
-	s.index.add(r)
+	s.file(r)
 	if s.rights = append(s.rights, r); r.rule.Deny {
 		s.denies = append(s.denies, r)
 	}

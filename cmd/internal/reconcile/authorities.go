@@ -98,6 +98,9 @@ func (p *Plan) trust(have, want *vaultpb.ForeignAuthority) error {
 		}
 		return err
 	})).compare(forms[section], have, want).provide(subject(ofAuthority, want.GetName()))
+	if have != nil {
+		c.extends = extension{authority: want.GetName(), mayRestrict: true}
+	}
 	if have.GetOutdated() {
 		c.note("outdated", "it admits no one since the cluster was restored, and is set again")
 	}

@@ -187,23 +187,40 @@ func (r *callerRecord) attribute(key *region, c *call) {
 		whole = slices.Concat(whole, r.bySubject[subject(ofTemplate, c.Key)])
 	}
 	for _, use := range whole {
-		use.record(c, true)
+		use.record(c, true, false)
 	}
-	for right, membership := range who.near(key) {
+	for right, membership := range who.near(key, everyShelf) {
 		for _, e := range []*edit{right.edit, right.move.edit, membership} {
 			if r.byEdit[e] == nil || !e.takes(right) || a.actionsOf(right, who.role).and(action).empty() {
 				continue
 			}
 			had := right.rule.Deny || right.holds(before, true) && membership.holds(before, true)
 			if calls := key.intersect(&right.region); calls != nil && had {
-				r.byEdit[e].record(c, !a.search(who, calls, action, loss).empty())
+				r.byEdit[e].record(c, !a.search(who, calls, action, loss).empty(), action.minus(a.denied(who, calls)).empty())
 			}
 		}
 	}
 }
 
+// denied returns what deny rules forbid a person throughout a region after the plan. Losing that is no accident of an incomplete file.
+// The rules of a class that a key only now enters do not count, because the move itself may be the accident.
+func (a *access) denied(p *person, in *region) (actions actionSet) {
+	for r, membership := range p.around(in) {
+		if r.rule.Deny && r.move.edit == nil && r.holds(after, false) && membership.holds(after, false) {
+			actions = actions.plus(a.actionsOf(r, p.role))
+		}
+	}
+	return actions
+}
+
 // judge adds what the record of calls cannot show about actions that a person loses.
 func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions actionSet) {
+	use.loses = true
+	if denied := r.access.denied(who, &right.region); !actions.and(denied).empty() {
+		if actions = actions.minus(denied); actions.minus(keyReads).empty() {
+			return
+		}
+	}
 	scope, unrecorded := right.rule.Scope, actions.minus(recordedUses)
 	if right.exact {
 		scope = right.path
@@ -211,7 +228,7 @@ func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions ac
 	if !r.access.actionsOf(right, who.role).and(recordedUses).empty() { // its holder reads a key in order to use it
 		unrecorded = unrecorded.minus(keyReads)
 	}
-	if use.loses, use.Unknown = true, cmp.Or(use.Unknown, r.missing, r.doubts[scope]); use.Unknown == "" && !unrecorded.empty() {
+	if use.Unknown = cmp.Or(use.Unknown, r.missing, r.doubts[scope]); use.Unknown == "" && !unrecorded.empty() {
 		use.Unknown = "callers of " + unrecorded.String() + " are not recorded"
 	}
 	if use.HandedOut != "" || actions.and(fetching).empty() {

@@ -64,6 +64,8 @@ type change struct {
 	busy, tried     bool
 
 	edits      []*edit
+	extends    extension
+	follows    []*edit // must be made first
 	after      *change // must be done first
 	narrows    bool    // it adds grants within those that are removed, so nothing holds it back
 	issuer     string  // of a template that is removed

@@ -2,14 +2,51 @@ package reconcile
 
 import (
 	"cmp"
+	"iter"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
 
+// shelf has those rights of a subject that the plan treats alike, so that a search can skip them together. That matters for a
+// provider's groups, whose rights on one path all overlap, because a person may be in any two of them.
+type shelf struct {
+	treatment
+	index *index
+}
+
+type treatment struct{ deny, edited, added, removed bool }
+
+func everyShelf(shelf, seat) bool { return true }
+
+func (s *ruleSubject) file(r *right) {
+	t := treatment{
+		deny: r.rule.Deny, edited: r.edit != nil || r.move.edit != nil,
+		added: !r.holds(before, true), removed: !r.holds(after, true),
+	}
+	i := slices.IndexFunc(s.shelves, func(on shelf) bool { return on.treatment == t })
+	if i < 0 {
+		i, s.shelves = len(s.shelves), append(s.shelves, shelf{t, newIndex()})
+	}
+	s.shelves[i].index.add(r)
+	if s.byGroup[r.group()] == nil {
+		s.byGroup[r.group()] = newIndex()
+	}
+	s.byGroup[r.group()].add(r)
+}
+
+// group is the provider's group that the rule names, or "".
+func (r *right) group() string { return strings.Join(r.groups, "") }
+
+// neighbours yields the rights that name the same identity or group, and that may overlap r.
+func (r *right) neighbours() iter.Seq[*right] { return r.subject.byGroup[r.group()].near(&r.region) }
+
 // index finds the rights of one identity or group that may overlap a region, without looking at the others.
 type index struct{ at, below map[fsm.Scope]*bucket }
+
+func newIndex() *index { return &index{at: map[fsm.Scope]*bucket{}, below: map[fsm.Scope]*bucket{}} }
 
 // bucket has the rights of one path. Thousands may differ only in their tenant or network, so they are split by one condition.
 type bucket struct{ splits []*split }
@@ -20,21 +57,41 @@ type split struct {
 	byValue map[string][]*right
 }
 
-// condition is the name of a context's pair, or the length of a network's prefix. The zero value splits nothing.
+// condition is the name of a context's pair, or the lengths of networks' prefixes. The zero value splits nothing.
 type condition struct {
 	context string
-	bits    int
+	bits    [2]int // by family
 }
 
-// valueIn returns the value that all calls of a region have, if there is one.
-func (c condition) valueIn(r *region) (value string, fixed bool) {
+func family(network netip.Prefix) int {
+	if network.Addr().Is4() {
+		return 0
+	}
+	return 1
+}
+
+// widestOf returns the condition that has the shortest prefix of each family.
+func widestOf(networks []netip.Prefix) condition {
+	c := condition{}
+	for _, n := range networks {
+		c.bits[family(n)] = min(cmp.Or(c.bits[family(n)], n.Bits()), n.Bits())
+	}
+	return c
+}
+
+// valuesIn returns the values that the calls of a region have, or nil if they may have any.
+func (c condition) valuesIn(r *region) (values []string) {
 	if i := slices.IndexFunc(r.context, func(l fsm.Label) bool { return l.Name == c.context }); i >= 0 {
-		return r.context[i].Value, true
+		return []string{r.context[i].Value}
 	}
-	if c.bits > 0 && len(r.from) == 1 && r.from[0].Bits() >= c.bits {
-		return netip.PrefixFrom(r.from[0].Addr(), c.bits).Masked().String(), true
+	for _, n := range r.from {
+		if c.bits == [2]int{} || n.Bits() < c.bits[family(n)] {
+			return nil
+		}
+		values = append(values, netip.PrefixFrom(n.Addr(), c.bits[family(n)]).Masked().String())
 	}
-	return "", false
+	slices.Sort(values)
+	return slices.Compact(values)
 }
 
 func (x *index) add(r *right) {
@@ -54,12 +111,14 @@ func (b *bucket) add(r *right) {
 	for _, pair := range r.context {
 		conditions = append(conditions, condition{context: pair.Name})
 	}
-	if len(r.from) == 1 {
-		conditions = append(conditions, condition{bits: r.from[0].Bits()})
+	if c := widestOf(r.from); c.valuesIn(&r.region) != nil {
+		conditions = append(conditions, c)
 	}
-	alike := func(c condition) int {
-		value, _ := c.valueIn(&r.region)
-		return len(b.splitBy(c).byValue[value])
+	alike := func(c condition) (n int) {
+		for _, value := range c.valuesIn(&r.region) {
+			n += len(b.splitBy(c).byValue[value])
+		}
+		return n
 	}
 	var best condition
 	if len(conditions) > 0 {
@@ -67,7 +126,7 @@ func (b *bucket) add(r *right) {
 	}
 	s := b.splitBy(best)
 	s.all = append(s.all, r)
-	if value, fixed := best.valueIn(&r.region); fixed {
+	for _, value := range best.valuesIn(&r.region) {
 		s.byValue[value] = append(s.byValue[value], r)
 	}
 }
@@ -83,30 +142,33 @@ func (b *bucket) splitBy(c condition) *split {
 	return s
 }
 
-// near returns lists that have every right that overlaps r, and few others.
-func (x *index) near(r *region) (lists [][]*right) {
-	if x == nil {
-		return nil
-	}
-	for path := range pathsAround(r.path) {
-		lists = x.at[path].appendNear(lists, r)
-	}
-	if !r.exact {
-		lists = x.below[r.path].appendNear(lists, r)
-	}
-	return lists
-}
+// near yields every right that overlaps r, and few others. It may yield a right twice.
+func (x *index) near(r *region) iter.Seq[*right] { return x.find(r, !r.exact) }
 
-func (b *bucket) appendNear(lists [][]*right, r *region) [][]*right {
-	if b == nil {
-		return lists
-	}
-	for _, s := range b.splits {
-		if value, fixed := s.by.valueIn(r); fixed {
-			lists = append(lists, s.byValue[value])
-		} else {
-			lists = append(lists, s.all)
+// above is near without the rights of narrower paths.
+func (x *index) above(r *region) iter.Seq[*right] { return x.find(r, false) }
+
+func (x *index) find(r *region, below bool) iter.Seq[*right] {
+	return func(yield func(*right) bool) {
+		if x == nil {
+			return
+		}
+		for path := range pathsAround(r.path) {
+			if !x.at[path].visit(r, yield) {
+				return
+			}
+		}
+		if below {
+			x.below[r.path].visit(r, yield)
 		}
 	}
-	return lists
+}
+
+func (b *bucket) visit(r *region, yield func(*right) bool) bool {
+	return b == nil || every(b.splits, func(s *split) bool {
+		if values := s.by.valuesIn(r); values != nil {
+			return every(values, func(value string) bool { return every(s.byValue[value], yield) })
+		}
+		return every(s.all, yield)
+	})
 }

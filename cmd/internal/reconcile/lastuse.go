@@ -25,8 +25,9 @@ type lastUse struct {
 	Unknown   string                `json:"unknown"`    // why there may be other callers
 	Obstacles []dependence.Obstacle `json:"obstacles"`
 
-	cutOff map[string]*call
-	loses  bool // the file does not give all of the access in another way
+	cutOff   map[string]*call
+	undenied *call // the latest call that is cut off although no deny rule forbids it
+	loses    bool  // the file does not give all of the access in another way
 }
 
 type call struct {
@@ -51,12 +52,15 @@ func newLastUse(unknown string) *lastUse {
 	return &lastUse{Unknown: unknown, loses: true, cutOff: map[string]*call{}}
 }
 
-func (u *lastUse) record(c *call, cutOff bool) {
+func (u *lastUse) record(c *call, cutOff, denied bool) {
 	if u == nil {
 		return
 	}
 	if u.Last = later(u.Last, c); cutOff {
 		u.cutOff[c.Who] = later(u.cutOff[c.Who], c)
+	}
+	if cutOff && !denied {
+		u.undenied = later(u.undenied, c)
 	}
 }
 
@@ -64,7 +68,7 @@ func (u *lastUse) record(c *call, cutOff bool) {
 func (u *lastUse) conclude(since time.Time) {
 	u.CutOff, u.Obstacles = slices.AppendSeq([]*call{}, maps.Values(u.cutOff)), []dependence.Obstacle{}
 	slices.SortFunc(u.CutOff, func(a, b *call) int { return cmp.Or(b.At.Compare(a.At), cmp.Compare(a.Who, b.Who)) })
-	if len(u.CutOff) > 0 && u.CutOff[0].At.After(since) {
+	if u.undenied != nil && u.undenied.At.After(since) {
 		u.Obstacles = append(u.Obstacles, dependence.Used)
 	}
 	if u.HandedOut != "" {
@@ -81,6 +85,8 @@ func (u *lastUse) String() string {
 		callers = append(callers, c.String())
 	}
 	switch {
+	case len(callers) > 0 && u.undenied == nil:
+		parts = []string{"cuts off " + someOf(callers) + ", as a deny rule does"}
 	case len(callers) > 0:
 		parts = []string{"cuts off " + someOf(callers)}
 	case u.Last != nil:
@@ -136,6 +142,7 @@ func (p *Plan) InUse() error {
 	}
 	why := fmt.Sprintf("--idle-for stops %s that may cut someone off, such as %s (%s); nothing was done",
 		plain.Count(len(stopped), "removal"), stopped[0].name, stopped[0].use)
-	const try = "add what must stay to the file; to remove it anyway, run the same command without --idle-for"
+	const try = "add what must stay to the file; to cut someone off, add a deny rule for what they lose, " +
+		"or run the same command without --idle-for"
 	return kind.New(kind.Conflict, why, map[string]string{kind.MetaTry: try})
 }

@@ -43,7 +43,7 @@ func (p *Plan) removeMembers(l leavers) {
 		p.leave(l, l.members, effectOf(l.gives, true), ", to whom the group's denies then no longer apply")
 	case l.denied && p.Prune:
 		p.leaveDeniedGroup(l)
-	case l.denied:
+	case l.denied && !l.gives:
 		p.keepDenied(l, l.members)
 	case p.Prune:
 		p.leave(l, l.members, restricts, "")

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -60,16 +61,58 @@ func (p *Plan) whyDeferred(removals []*edit) string {
 	return "kept until its replacement is in force; its excess over the file: " + p.access.excess(removals...)
 }
 
+// planBridges shows every temporary grant that bridge may add.
+func (p *Plan) planBridges() {
+	if !p.Prune || p.want.grants == nil || len(p.leavers) == 0 {
+		return
+	}
+	stuck := p.access.mayGetStuck()
+	for _, c := range p.changes {
+		for _, e := range c.edits {
+			if e.member == nil || !e.removes || !stuck[e] {
+				continue
+			}
+			for _, r := range e.group.rights {
+				if !r.rule.Deny && r.move.edit == nil && r.holds(before, false) {
+					e.copies = append(e.copies, r)
+					text := ruleText(grantOf(e.copyOf(r))) + " (only if the changes wait for each other)"
+					c.Changes = append(c.Changes, Difference{Field: "temporary grant", Change: text, Rights: true})
+				}
+			}
+		}
+	}
+}
+
+func (e *edit) copyOf(r *right) fsm.Rule {
+	rule := r.rule.Rule
+	rule.Who = e.member.who
+	return rule
+}
+
+// mayGetStuck returns the edits that may end up waiting for each other. It puts all edits in doubt, so that an edit that is safe
+// nevertheless is safe in any order. Call it before the first write.
+func (a *access) mayGetStuck() map[*edit]bool {
+	stuck := map[*edit]bool{}
+	for _, e := range a.edits {
+		stuck[e], e.progress = true, maybeMade
+	}
+	for had := 0; had != len(stuck); {
+		had = len(stuck)
+		maps.DeleteFunc(stuck, func(e *edit, _ bool) bool { return a.try(e) })
+	}
+	for _, e := range a.edits {
+		e.progress = notMade
+	}
+	return stuck
+}
+
 // bridge unties changes that wait for each other, as when two groups exchange both members and grants. A member who cannot leave a
 // group gets copies of its grants, which changes nobody's access. The copies are then pruned like any grant that the file lacks, by
 // this run or by the next one. bridge reports whether it has added changes.
 func (p *Plan) bridge() bool {
-	if !p.Prune || p.want.grants == nil {
-		return false
-	}
 	for _, c := range p.changes {
 		for _, e := range unmade(c.edits) {
-			if e.member != nil && e.removes && p.bridgeFor(e) {
+			if len(e.copies) > 0 && p.bridgeFor(e) {
 				return true
 			}
 		}
@@ -86,10 +129,8 @@ func (p *Plan) bridgeFor(leave *edit) bool {
 	}
 	var copies []*vaultpb.Grant
 	var edits []*edit
-	for _, r := range leave.group.rights {
-		rule := r.rule.Rule
-		rule.Who = leave.member.who
-		if !rule.Deny && r.edit.holds(before, false) && r.edit.holds(now, false) && own.add(rule.ID()) == nil {
+	for _, r := range leave.copies {
+		if rule := leave.copyOf(r); r.edit.holds(now, false) && own.add(rule.ID()) == nil {
 			e := &edit{removes: true}
 			a.addRule(&fsm.Grant{Rule: rule}, e)
 			copies, edits = append(copies, grantOf(rule)), append(edits, e)

@@ -101,6 +101,8 @@ func (p *Plan) planAccess(ctx context.Context) error {
 		return err
 	}
 	p.warnOfEmptyPaths(ctx, diff.fresh)
+	p.planBridges()
+	p.orderExtensions()
 	for _, c := range p.changes {
 		if waiting := slices.DeleteFunc(slices.Clone(c.removals()), p.access.safe); len(waiting) > 0 {
 			c.Changes = append(c.Changes, Difference{Field: "order", Change: p.whyDeferred(waiting)})

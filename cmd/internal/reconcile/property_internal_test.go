@@ -232,6 +232,9 @@ type fault struct {
 
 // apply runs the planner with a fault at one of its writes, and checks the access after each. It returns how many there were.
 func (x trial) apply(faultAt int, f fault) (writes int, err error) {
+	p, err := New(x.t.Context(), x.client, x.to, x.options)
+	x.must(err)
+	shown, _, _ := p.Describe()
 	var lock sync.Mutex
 	var refused []string
 	server := x.Server(x.Nodes()[0].ID)
@@ -242,6 +245,12 @@ func (x trial) apply(faultAt int, f fault) (writes int, err error) {
 		}
 		lock.Lock()
 		defer lock.Unlock()
+		change, _ := req.(*vaultpb.ChangeGrantsRequest)
+		for _, g := range change.GetAdd() {
+			if !strings.Contains(shown, ruleText(g)) {
+				x.fail("the plan does not show %s:\n%s", ruleText(g), shown)
+			}
+		}
 		if writes++; writes != faultAt || f.committed {
 			reply, err = handle(ctx, req)
 			x.checkStep(fmt.Sprintf("after write %d {%v}, with %v at write %d", writes, req, f, faultAt))
@@ -249,13 +258,11 @@ func (x trial) apply(faultAt int, f fault) (writes int, err error) {
 		if writes != faultAt {
 			return reply, err
 		}
-		if change, is := req.(*vaultpb.ChangeGrantsRequest); is && len(change.GetAdd()) == 0 {
+		if len(change.GetAdd()) == 0 {
 			refused = change.GetRemove()
 		}
 		return nil, kind.New(f.kind, "a planted fault", nil)
 	})
-	p, err := New(x.t.Context(), x.client, x.to, x.options)
-	x.must(err)
 	err = p.Apply(x.t.Context())
 	lock.Lock()
 	defer lock.Unlock()

@@ -59,19 +59,17 @@ func (p *Plan) findReplaced(additions []addition, extra []*vaultpb.Grant) {
 	for i := range additions {
 		one := &additions[i]
 		fresh := a.edits[one.fact()].rights[0]
-		for _, list := range fresh.subject.index.near(&fresh.region) {
-			for _, old := range list {
-				if old.rule.Who != fresh.rule.Who || removed[old.edit] == nil {
-					continue
-				}
-				g := removed[old.edit]
-				if one.narrows == "" && a.covers(old, fresh) {
-					one.narrows = g.GetId()
-				}
-				shared := a.namedActions(old, fsm.RoleUser).and(a.namedActions(fresh, fsm.RoleUser))
-				if one.replaces == nil && !taken[g.GetId()] && !shared.empty() && old.intersect(&fresh.region) != nil {
-					one.replaces, taken[g.GetId()] = g, true
-				}
+		for old := range fresh.neighbours() {
+			if old.rule.Who != fresh.rule.Who || removed[old.edit] == nil {
+				continue
+			}
+			g := removed[old.edit]
+			if one.narrows == "" && a.covers(old, fresh) {
+				one.narrows = g.GetId()
+			}
+			shared := a.namedActions(old, fsm.RoleUser).and(a.namedActions(fresh, fsm.RoleUser))
+			if one.replaces == nil && !taken[g.GetId()] && !shared.empty() && old.intersect(&fresh.region) != nil {
+				one.replaces, taken[g.GetId()] = g, true
 			}
 		}
 	}
@@ -101,7 +99,7 @@ func (p *Plan) tightenedDenies(diff ruleDiff) (map[string]string, error) {
 			continue
 		}
 		old := a.rightOf(&fsm.Grant{Rule: ruleOf(g)}, nil)
-		for _, r := range slices.Concat(old.subject.index.near(&old.region)...) {
+		for r := range old.neighbours() {
 			if at := inFile[r].GetMadeAt(); (at == nil || at.AsTime().After(g.GetMadeAt().AsTime())) && a.covers(r, &old) {
 				tightened[g.GetId()] = inFile[r].GetId()
 			}

@@ -38,6 +38,8 @@ func (p *Plan) run(ctx context.Context) error {
 	}
 	for _, c := range p.changes {
 		switch {
+		case kind.Of(c.err) == kind.NeedsApproval && len(c.removals()) > 0:
+			c.Detail += "; still allowed: " + p.access.excess(unmade(c.removals())...)
 		case c.Result != keybatch.Open || c.Detail != "":
 		case c.deferred:
 			c.Detail = p.whyDeferred(c.removals())
@@ -51,6 +53,7 @@ func (p *Plan) run(ctx context.Context) error {
 // pass widens nothing while a restriction has failed or waits for approval, and returns that restriction. The one exception is a widening
 // that the cluster demands before it accepts a restriction, such as the new approver of a larger quorum.
 func (r *runner) pass(ctx context.Context) (holds *change) {
+	r.removeInBatches(ctx)
 	r.stage(ctx, false, withEffect(restricts))
 	holds = r.first(func(c *change) bool { return c.Effect == restricts && c.err != nil })
 	for _, e := range []effect{restricts, mixed} {
@@ -65,6 +68,40 @@ func (r *runner) pass(ctx context.Context) (holds *change) {
 		return c.narrows || holds == nil && (c.Effect == neutral || c.Effect == widens && c.Kind != ofApproval)
 	})
 	return holds
+}
+
+// removalBatch is the number of grants that one command removes. After each command, every node indexes all grants again.
+const removalBatch = 100
+
+// removeInBatches removes full batches of grants. It leaves the rest to their own commands, as it does a batch that is refused
+// because of one grant.
+func (r *runner) removeInBatches(ctx context.Context) {
+	ready := slices.DeleteFunc(slices.Clone(r.changes), func(c *change) bool {
+		return c.Kind != ofGrant || c.Action != remove || c.tried || c.edits[0].progress != notMade || !r.access.safe(c.edits[0])
+	})
+	for batch := range slices.Chunk(ready, removalBatch) {
+		if len(batch) < removalBatch || r.stopped != nil || ctx.Err() != nil {
+			return
+		}
+		var sent []*change
+		var ids []string
+		var edits []*edit
+		for _, c := range batch {
+			if r.access.try(c.edits[0]) { // of two grants that stand in for each other, only one may go
+				sent, ids, edits = append(sent, c), append(ids, c.Name), append(edits, c.edits[0])
+			}
+		}
+		if len(sent) == 0 {
+			continue
+		}
+		err := r.changeGrants(nil, ids...)(ctx)
+		r.access.settle(edits, err)
+		for _, c := range sent {
+			if c.deferred = false; kind.Of(err) != kind.NotFound && kind.Of(err) != kind.Denied {
+				r.record(c, err)
+			}
+		}
+	}
 }
 
 func withEffect(e effect) func(*change) bool { return func(c *change) bool { return c.Effect == e } }
@@ -105,10 +142,14 @@ func (r *runner) attempt(ctx context.Context, c *change, mayWiden bool) {
 		c.deferred, c.Detail = true, "waits for "+c.after.String()
 		return
 	}
+	if c.deferred = len(unmade(c.follows)) > 0; c.deferred {
+		return
+	}
 	// What does not widen is tried anyway. The cluster often accepts it, as it does a deny for a group whose new member is not approved yet.
-	// So is a grant for a group whose new member is deferred, because that member may be waiting for the grant.
+	// So is a grant for a group whose new member is deferred, or for a provider whose change is, because those may be waiting for it.
 	var err error
-	tries := awaited == nil || !c.Effect.wider() || awaited.deferred && awaited.Kind == ofGroup && len(c.edits) > 0
+	mutual := awaited != nil && awaited.deferred && (awaited.Kind == ofGroup || len(awaited.follows) > 0)
+	tries := awaited == nil || !c.Effect.wider() || mutual && len(c.edits) > 0
 	if tries {
 		err = c.write(ctx)
 	}

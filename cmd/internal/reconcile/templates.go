@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -73,8 +75,23 @@ func (p *Plan) setTemplate(ctx context.Context, ca *vaultpb.Issuer, given *vault
 		have, action, e = &vaultpb.SetTemplateRequest{Name: key, Template: t}, update, mixed
 	}
 	if len(differences(templateForm, have, want)) > 0 {
-		p.add(ofTemplate, name, action, e, func(ctx context.Context) error { return errOf(p.client.SetTemplate(ctx, want)) }).
+		c := p.add(ofTemplate, name, action, e, func(ctx context.Context) error { return errOf(p.client.SetTemplate(ctx, want)) }).
 			compare(templateForm, have, want).need(needs...).need(subject(ofClass, class.GetName()))
+		if was, is := have.GetTemplate(), want.GetTemplate(); was == nil || !templateWithin(is, was) {
+			c.extends = extension{ca: key, mayRestrict: was != nil && !templateWithin(was, is)}
+		}
 	}
 	return nil
+}
+
+// templateWithin reports whether a template evidently allows no more than another. It does not interpret the patterns of names.
+func templateWithin(narrow, wide *vaultpb.Template) bool {
+	rest := func(t *vaultpb.Template) *vaultpb.Template {
+		t = proto.CloneOf(t)
+		t.Names, t.Usages, t.Wildcards, t.Life, t.MaxLife, t.Revision = nil, nil, false, nil, nil, 0
+		return t
+	}
+	return subset(narrow.GetNames(), wide.GetNames()) && subset(narrow.GetUsages(), wide.GetUsages()) &&
+		(wide.GetWildcards() || !narrow.GetWildcards()) && narrow.GetMaxLife().AsDuration() <= wide.GetMaxLife().AsDuration() &&
+		proto.Equal(rest(narrow), rest(wide))
 }
