@@ -60,7 +60,7 @@ var leaves = []string{
 	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
 	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
 	"cluster/descriptors",
-	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits",
+	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits", "internal/hmackey",
 }
 
 // within reports whether pkg is one of the folders, or below one.

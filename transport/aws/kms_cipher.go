@@ -1,9 +1,11 @@
 package aws
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"maps"
 
@@ -74,7 +76,16 @@ func keyOf(ciphertext []byte) string {
 	return ""
 }
 
-var errForeignCiphertext = raise(invalidCiphertext, "the input is not a ciphertext of Conclave's; those made by Amazon cannot be read")
+// unreadable explains a symmetric ciphertext that names no key.
+func unreadable(blob []byte) error {
+	if decoded, _ := base64.StdEncoding.AppendDecode(nil, blob); keyOf(decoded) != "" {
+		return raise(invalidCiphertext, "the input is the base64 of a ciphertext that Conclave's or AWS KMS's API made, so decode it first")
+	}
+	if bytes.HasPrefix(blob, []byte("conclave-file/")) {
+		return raise(invalidCiphertext, "the input is an encrypted file, which only conclave decrypt and the Go SDK's DecryptFile read")
+	}
+	return raise(invalidCiphertext, "the input is not a ciphertext of Conclave's; those made by Amazon cannot be read")
+}
 
 // withSource calls do with the key that made a ciphertext. A symmetric one names its key, so KeyId is optional then.
 func (s *kms) withSource(ctx context.Context, q *decryptRequest, action fsm.Action, do func(*key) error) error {
@@ -91,15 +102,17 @@ func (s *kms) withSource(ctx context.Context, q *decryptRequest, action fsm.Acti
 	namesKey, maker := q.EncryptionAlgorithm == symmetricDefault && !fromVault, ""
 	if namesKey {
 		if maker = keyOf(q.CiphertextBlob); maker == "" && q.KeyID == "" {
-			return errForeignCiphertext
+			return unreadable(q.CiphertextBlob)
 		}
 	}
 	err := s.with(ctx, cmp.Or(q.KeyID, maker), action, q.EncryptionContext, func(k *key) error {
 		switch err := k.offers("EncryptionAlgorithm", q.EncryptionAlgorithm, spec.encryption); {
+		case err != nil && fromVault:
+			return raise(invalidKeyUsage, "Vault's API made this ciphertext: %v", err)
 		case err != nil:
 			return err
 		case namesKey && maker == "":
-			return errForeignCiphertext
+			return unreadable(q.CiphertextBlob)
 		case namesKey && maker != k.id:
 			return raise(incorrectKey, "the ciphertext was not made with key %s", k.name)
 		}

@@ -81,6 +81,9 @@ func overJSON(call func(operation string, request object, bound pairs) (object, 
 func (f fixture) protocols() map[string]protocol {
 	post := f.poster()
 	parameters := func(bound pairs) object {
+		if bound["tenant"] != "" {
+			return object{"encryption_context": bound}
+		}
 		return object{"context": bound["context"], "associated_data": bound["associated_data"]}
 	}
 	return map[string]protocol{
@@ -174,6 +177,39 @@ func TestNoProtocolBypassesAGrantOnAContext(t *testing.T) {
 	}
 }
 
+func TestEveryProtocolReadsAnyPairsThatAGrantAllows(t *testing.T) {
+	f := start(t)
+	f.key("k", "aes-256-gcm", "encrypt")
+	f.grant(&vaultpb.Grant{Who: "shop", Actions: []string{"decrypt", "rewrap"}, Path: "k",
+		Context: []*vaultpb.Label{{Name: "tenant", Value: "7"}}})
+	all, own, other := f.protocols(), pairs{"tenant": "7", "context": "Zürich 1", "empty": ""}, pairs{"tenant": "8"}
+	seal := func(maker string, bound pairs) []byte { return must(all[maker]("encrypt", []byte("hello"), bound)) }
+	allowed, forbidden := seal("KMS", own), [][]byte{seal("KMS", other), seal("KMS", nil), seal("Vault", nil)}
+	forbidden = append(forbidden, forbidden[0][21:]) // without its header
+	f.rotate("k")
+	for reader, call := range all {
+		for _, ciphertext := range [][]byte{allowed, must(call("rewrap", allowed, own))} {
+			if got, err := call("decrypt", ciphertext, own); err != nil || string(got) != "hello" {
+				t.Errorf("%s: %q, %v", reader, got, err)
+			}
+		}
+		for i, ciphertext := range forbidden {
+			for _, claimed := range []pairs{nil, own, other} {
+				if _, err := call("decrypt", ciphertext, claimed); err == nil {
+					t.Errorf("%s decrypts ciphertext %d with %v", reader, i, claimed)
+				}
+			}
+		}
+	}
+	if _, err := all["Vault batch"]("encrypt", []byte("hello"), own); err == nil || !strings.Contains(err.Error(), "only for decrypt") {
+		t.Errorf("encrypting with pairs: %v", err)
+	}
+	_, err := f.poster()("/v1/transit/decrypt/k", object{"ciphertext": allowed, "encryption_context": own, "context": "YQ=="})
+	if err == nil || !strings.Contains(err.Error(), "the whole context") {
+		t.Errorf("with two contexts: %v", err)
+	}
+}
+
 func TestARefusalNamesTheProtocolOfTheCiphertext(t *testing.T) {
 	f := start(t)
 	f.key("k", "aes-256-gcm", "user")
@@ -192,6 +228,10 @@ func TestARefusalNamesTheProtocolOfTheCiphertext(t *testing.T) {
 		{"KMS", seal("Vault", pairs{"context": "YQ=="}), nil, "Vault's API made it with a context"},
 		{"KMS", must(all["Vault"]("encrypt", make([]byte, 5000), nil)), nil, "Vault's API made this ciphertext, and it is longer"},
 		{"REST", seal("Vault", pairs{"associated_data": "YQ=="}), nil, "associated_data=BASE64"},
+		{"Vault", seal("KMS", pairs{"context": "a b"}), pairs{"context": "a b"}, "Conclave's own API or AWS KMS's"},
+		{"Vault", seal("Vault", nil), tenant, "Vault's API made this ciphertext"},
+		{"KMS", []byte(b64(native)), nil, "decode it first"},
+		{"KMS", []byte("conclave-file/1\n"), nil, "encrypted file"},
 		{"REST", []byte("vault:v1:?"), nil, "begins like one of Vault's API"},
 		{"REST", []byte(b64(native)), nil, "decode it first"},
 		{"REST", []byte("conclave-file/1\n"), nil, "encrypted file"},
@@ -233,6 +273,12 @@ func TestTheSDKReadsVaultsCiphertextsOfEveryKindOfKey(t *testing.T) {
 				t.Error("Vault's API returns another plaintext")
 			}
 			file := "\ufeff" + string(must(vault("encrypt", plaintext, c.bound))) + "\r\n"
+			if c.key.GetConvergent() {
+				_, err := f.protocols()["KMS"]("decrypt", []byte(file), c.bound)
+				if err == nil || !strings.Contains(err.Error(), "Vault's API made this ciphertext: key k is convergent") {
+					t.Errorf("AWS KMS's API answers %v", err)
+				}
+			}
 			f.rotate("k")
 			var got bytes.Buffer
 			must(f.admin.DecryptFile(t.Context(), &got, strings.NewReader(file), client.FileKey{Name: "k", Context: c.bound}))

@@ -42,14 +42,29 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 	return pairs, nil
 }
 
+// newBinding is binding for a new ciphertext, whose caller must not be left to believe that encryption_context was bound.
+func (p *params) newBinding() (map[string]string, *vaultpb.Bare) {
+	if p.has("encryption_context") {
+		p.refuse("encryption_context is only for decrypt and rewrap: use context, or encrypt with Conclave's own API or AWS KMS's")
+	}
+	return p.binding()
+}
+
 // ciphertext reads a ciphertext and what it is tied to. Without Vault's prefix, it is the base64 of what Conclave's own API or
-// AWS KMS's returned, and the version is 0.
+// AWS KMS's returned, and the version is 0. Such a ciphertext may have any context pairs, for which Vault has no parameter, so
+// encryption_context is Conclave's own. Encryption does not take it, because an older node would ignore it and bind nothing.
 func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string, bare *vaultpb.Bare) {
 	bound, bare = p.binding()
 	text := p.text("ciphertext")
 	if strings.HasPrefix(text, versionPrefix) {
+		if p.has("encryption_context") && len(p.pairs("encryption_context")) > 0 {
+			p.refuse("Vault's API made this ciphertext, so it takes context and associated_data, and no encryption_context")
+		}
 		version, b = p.versioned("ciphertext", std)
 		return version, b, bound, bare
+	}
+	if p.err != nil && text != "" {
+		p.err = invalid("%s. %s", textOf(p.err), unprefixedAdvice)
 	}
 	b, err := decodeBase64(std, text)
 	if err != nil || len(b) < hsm.NonceSize+hsm.TagSize {
@@ -58,16 +73,24 @@ func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string
 	if associated := bare.GetAssociatedData(); len(associated) > 0 {
 		bound = map[string]string{"associated_data": std.EncodeToString(associated)}
 	}
+	if pairs := p.pairs("encryption_context"); len(pairs) > 0 {
+		if bound != nil {
+			p.refuse("encryption_context is the whole context: leave context and associated_data out")
+		}
+		bound = pairs
+	}
 	return 0, b, bound, nil
 }
+
+const unprefixedAdvice = "Without the prefix vault:v, a ciphertext counts as made by Conclave's own API or AWS KMS's. " +
+	"If it has a context, pass its pairs as the object encryption_context"
 
 // explainUnprefixed says why a ciphertext of another protocol, whose version is 0, may not open through this one.
 func explainUnprefixed(version uint32, err error) error {
 	if version != 0 || !is(err, kind.NotVerified) {
 		return err
 	}
-	return kind.New(kind.NotVerified, "invalid ciphertext: "+textOf(err)+". Without the prefix vault:v, it counts as made by Conclave's "+
-		"own API or AWS KMS's. If its context has pairs other than context=BASE64 and associated_data=BASE64, decrypt it there", nil)
+	return kind.New(kind.NotVerified, "invalid ciphertext: "+textOf(err)+". "+unprefixedAdvice, nil)
 }
 
 // demandContext refuses a request without a context for a key that was made with derived=true.
@@ -103,7 +126,7 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 		failed: http.StatusBadRequest, call: r.crypto.Encrypt, decoded: true,
 		ask: func(p *params) *vaultpb.EncryptRequest {
 			req := &vaultpb.EncryptRequest{Name: key, Plaintext: r.plaintextOf(p), Version: cmp.Or(p.number("key_version"), version)}
-			req.Context, req.Bare = p.binding()
+			req.Context, req.Bare = p.newBinding()
 			return req
 		},
 		answer: func(_ *params, req *vaultpb.EncryptRequest, reply *vaultpb.EncryptReply, err error) (result, error) {
@@ -201,7 +224,7 @@ func (r *request) dataKey(ctx context.Context) (any, error) {
 	if r.parts[0] != "plaintext" && r.parts[0] != "wrapped" {
 		r.refuse("the path is datakey/plaintext/NAME or datakey/wrapped/NAME")
 	}
-	if req.Context, req.Bare = r.binding(); r.err != nil {
+	if req.Context, req.Bare = r.newBinding(); r.err != nil {
 		return nil, r.err
 	}
 	if err := r.demandContext(ctx, []*params{r.params}); err != nil {

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/hmackey"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -57,8 +59,9 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 	if k.GetRotateEvery() != nil && (k.GetNoRotation() || k.GetConvergent()) { // the cluster would refuse it after spending the wrapping key
 		r.refuse("auto_rotate_period cannot be set for a key that is convergent, or has allow_rotation=false")
 	}
+	size := max(0, len(req.Wrapped)-wrappingOverhead)
 	if r.text("type") == "hmac" {
-		if k.Algorithm = macSizes[uint32(max(0, len(req.Wrapped)-wrappingOverhead))]; k.Algorithm == "" {
+		if k.Algorithm = macSizes[uint32(size)]; k.Algorithm == "" {
 			r.refuse("an HMAC key must have 32, 48 or 64 bytes: see conclave help import-export")
 		}
 	}
@@ -66,6 +69,9 @@ func (r catalog) importKey(ctx context.Context) (any, error) {
 		return nil, r.err
 	}
 	reply, err := r.keys.ImportKey(ctx, req)
+	if advice := hmackey.Advice(k.GetAlgorithm(), size); advice != "" && is(err, kind.InvalidArgument) {
+		return nil, invalid("the secret is not as long as its hash; %s (%s)", advice, textOf(err))
+	}
 	r.notices = reply.GetWarnings()
 	r.noteMACHash(reply.GetKey())
 	r.warnOfRotation(reply.GetKey())

@@ -103,6 +103,9 @@ func (r *request) existing(ctx context.Context) (*vaultpb.Key, error) {
 func (r catalog) readKey(ctx context.Context) (any, error) {
 	r.accept("context") // it selects the public key of a derived signing key, and there are none
 	k, err := r.existing(ctx)
+	if slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" }) {
+		r.noteMACHash(k) // an import's reply has no body, and few clients show its header
+	}
 	return r.describe(ctx, k, err)
 }
 

@@ -128,6 +128,11 @@ func (p *params) size() (n int) {
 	for _, v := range p.values {
 		text, _ := v.(string)
 		n += len(text)
+		nested, _ := v.(map[string]any)
+		for name, member := range nested {
+			text, _ := member.(string)
+			n += len(name) + len(text)
+		}
 	}
 	return n
 }

@@ -434,5 +434,8 @@ func TestTheImportOfAnHMACKeyNamesItsOnlyHash(t *testing.T) {
 	if got := w.header.Get("Warning"); !strings.Contains(got, "fixes its hash as sha2-512") {
 		t.Errorf("the header is %q", got)
 	}
+	w.expect(200, "fixes its hash as sha2-512", "owner", "GET", "transit/keys/mac", "")
+	short := fmt.Sprintf(`{"ciphertext": %q, "type": "hmac-sha512"}`, w.wrapped("owner", []byte(rand.Text()+"padded")))
+	w.expect(400, "truncate -s 64", "owner", "PUT", "transit/keys/short/import", short)
 	w.expect(400, "move-from-vault", "owner", "PUT", "transit/verify/mac", `{"input": "", "hmac": "vault:v1:AAAA"}`)
 }

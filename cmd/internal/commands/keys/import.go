@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/hmackey"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -159,14 +160,14 @@ func checkMaterial(e *cli.Env, algorithm string, material []byte) error {
 	}
 	alg := hsm.Algorithm(algorithm)
 	err := soft.CheckImport(alg, material)
-	switch {
+	switch advice := hmackey.Advice(algorithm, len(material)); {
 	case err == nil && !alg.Asymmetric() && len(bytes.Trim(material, encodedText)) == 0:
 		e.Say("warning: the secret is text, and is not decoded; if it is hex or base64, decode it and import it again under another name")
 		return nil
 	case err == nil || !alg.Known(): // the cluster may be newer
 		return nil
-	case strings.HasPrefix(algorithm, "hmac-") && !utf8.Valid(material): // so it is neither hex nor base64
-		return cli.BadArgument(err.Error(), "conclave help import-export   (says how to bring an HMAC secret to that length)")
+	case advice != "" && !utf8.Valid(material): // so it is neither hex nor base64
+		return cli.BadArgument(err.Error()+"; "+advice, "conclave help import-export")
 	case alg.Asymmetric():
 		return cli.BadArgument(err.Error(), "")
 	}
