@@ -136,7 +136,7 @@ func TestApproversSeeThePlanOfARescue(t *testing.T) {
 	x.raised().turnsDown(whole, fsm.CodeState, "is active")
 	x.must(ofHot(fsm.ActionDeactivate))
 	want := strings.Join([]string{
-		"name: hot", "pays: any amount of each asset that a rescue can move to " + haven,
+		"name: hot", "pays: any amount of any asset to " + haven,
 		"signed by: app", "open for: 1h0m0s", "addresses: the first 100",
 		"fees and top-ups at most: 0.1 of the chain's own coin on chain 1", "calls: " + cold + " on chain 1 with 0x2e1a7d4d07",
 	}, "\n")

@@ -21,6 +21,8 @@ type (
 	}
 	// InToken follows an amount of a listed token.
 	InToken Asset
+	// Rescuable stands for the assets that a rescue can move.
+	Rescuable string
 	// Bounds are the settings of a Limit.
 	Bounds []Term
 )
@@ -129,7 +131,7 @@ func (c SetRescue) terms() []Term {
 	p := cmp.Or(c.Plan, &RescuePlan{})
 	on := func(chain uint64) Phrase { return optional(chain != 0, " on chain ", chain) }
 	all := []Term{
-		{"name", c.Name}, {"pays", Phrase{"any amount of each asset that a rescue can move to ", Address(p.To)}},
+		{"name", c.Name}, {"pays", Phrase{"any amount of ", Rescuable("any asset"), " to ", Address(p.To)}},
 		{"signed by", p.By}, {"open for", p.For},
 	}
 	all = appendSet(all, "addresses", optional(p.Addresses > 0, "the first ", p.Addresses))

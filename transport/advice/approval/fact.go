@@ -68,6 +68,8 @@ func forPeople(value fsm.Value) fsm.Value {
 		if name := chains[uint64(v)]; name != "" {
 			return fmt.Sprintf("%s (chain ID %d)", name, v)
 		}
+	case fsm.Rescuable:
+		return "each asset that a rescue can move"
 	case fsm.InToken: // see contracts
 		return ""
 	case fsm.Quotation:
