@@ -98,6 +98,7 @@ func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 		Repeat: fsm.Repeated(r.Command), EndedBy: string(r.EndedBy), EndedAt: stamp(r.EndedAt), EndReason: r.Reason,
 		Epoch: r.Epoch, OpenedIndex: r.Index, Command: r.ChangeRequest.Command, Basis: r.Basis[:],
 		Reason: r.Explanation, Current: r.Current, CurrentCommand: r.CurrentCommand, Warnings: warnings,
+		DestroysVersions: each(r.Destroys, func(v fsm.Version) uint32 { return uint32(v) }), DestroysAfter: period(r.DestroysAfter),
 		Quorums: each(r.Quorums, func(q access.Quorum) *vaultpb.Quorum {
 			return &vaultpb.Quorum{Needs: q.Quota(), Have: each(q.Have, name), Can: each(q.Can, name)}
 		}),

@@ -50,6 +50,7 @@ func reported(t *testing.T, c fsm.Command, says *vaultpb.ChangeRequest) approval
 	b, err := approval.Read(&vaultpb.ChangeRequest{
 		Id: signed.ID(), State: "waiting", Requester: signed.Requester, ExpiresAt: timestamppb.New(now), Command: command,
 		Current: says.GetCurrent(), CurrentCommand: says.GetCurrentCommand(), Why: says.GetWhy(),
+		DestroysVersions: says.GetDestroysVersions(), DestroysAfter: says.GetDestroysAfter(),
 		Words: []string{"name: harmless"}, Action: "key.get", Quorums: []*vaultpb.Quorum{{Needs: "2 of @officers"}},
 	}, now)
 	if err != nil {
@@ -174,6 +175,8 @@ func TestADestructionHasItsVersionsAndDate(t *testing.T) {
 	has(t, lines(b.Reported)+b.Says(), "a rule requires 2 of @officers", "destroys: versions 1 and 3",
 		"2027-01-08 12:00 UTC at the earliest", "“24h0m0s”")
 	has(t, lines(read(t, c).Reported), "the shortest wait that the key's class allows")
+	typed := &vaultpb.ChangeRequest{Current: []string{"version: 9"}, DestroysVersions: []uint32{1, 3}, DestroysAfter: durationpb.New(7 * day)}
+	has(t, lines(reported(t, c, typed).Reported), lines(b.Reported))
 	c.After = day // the signed wait counts, whatever the node says
 	has(t, lines(read(t, c, "after: 168h0m0s").Reported), "2027-01-02 12:00 UTC")
 }
@@ -328,6 +331,24 @@ func TestChangesOfRulesComeFromTheSignedBytes(t *testing.T) {
 	says.CurrentCommand = encoded(t, fsm.SetWalletRules{Rules: fsm.WalletRules{Rescue: shop}})
 	has(t, lines(reported(t, c, says).Reported), "not period changes", "! change: the wallet gets its descriptor",
 		"! change: rescue gets another address, which begins and ends like the old one\nold: "+shop+"\n! new: "+alike)
+}
+
+func TestAnOlderNodesChangesStillWarn(t *testing.T) {
+	rules := func(address, descriptor string) fsm.WalletRules {
+		assets := []fsm.Asset{{Symbol: "USDC.e", Contract: address}}
+		return fsm.WalletRules{Rescue: address, Descriptor: descriptor, Chains: []fsm.ChainRules{{ChainID: 1, Tokens: assets}}}
+	}
+	alike := shop[:20] + "7" + shop[21:]
+	was, c := rules(shop, ""), fsm.SetWalletRules{Rules: rules(alike, "d")}
+	says := &vaultpb.ChangeRequest{Why: "it is looser\n" + strings.Join(c.Rules.Difference(&was, fsm.Ethereum), "\n")}
+	replaced := " gets another address, which begins and ends like the old one\nold: " + shop + "\n! new: " + alike
+	has(t, lines(reported(t, c, says).Reported), "! change: the wallet gets its descriptor", "! change: rescue"+replaced,
+		"! change: chain 1, USDC.e, contract"+replaced)
+}
+
+func TestARescuePromisesOnlyWhatItCanMove(t *testing.T) {
+	b := read(t, fsm.SetRescue{Name: "hot", Plan: &fsm.RescuePlan{To: shop}})
+	has(t, lines(b.Lead), "any amount of each asset that a rescue can move to "+shop)
 }
 
 func TestACauseHasItsAmountAndPeriod(t *testing.T) {

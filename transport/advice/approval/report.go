@@ -14,7 +14,7 @@ import (
 
 // report adds what the node says about the request. It returns the signed terms that are not among the changes.
 func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time) []fsm.Term {
-	why, differences, _ := strings.Cut(r.GetWhy(), "\n")
+	why, differences := splitWhy(r)
 	b.Reported = notes(b.Command, why, r.GetQuorums())
 	for _, text := range r.GetWarnings() {
 		b.Reported = append(b.Reported, warning(nodeWarning, text))
@@ -27,15 +27,13 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 	switch c := b.Command.(type) {
 	case fsm.SetWalletRules:
 		if old, typed := was.(fsm.SetWalletRules); typed && err == nil {
-			b.Reported = append(b.Reported, changesOfRules(&old.Rules, &c.Rules)...)
-			break
-		}
-		for line := range strings.Lines(differences) { // a node before release 0.5 sends only text
-			b.Reported = append(b.Reported, fact("change", strings.TrimSpace(line)))
+			b.Reported = append(b.Reported, changesOfRules(c.Rules.Changes(&old.Rules, chainName))...)
+		} else {
+			b.Reported = append(b.Reported, changesOfRules(printedChanges(differences))...)
 		}
 	case fsm.ChangeKey:
 		if c.Action == fsm.ActionDestroy && b.open {
-			b.Reported = append(b.Reported, destruction(c, current, now)...)
+			b.Reported = append(b.Reported, destruction(c, r, now)...)
 		}
 	default:
 		if len(current) > 0 {
@@ -43,21 +41,6 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 		}
 	}
 	return terms
-}
-
-// printed is a value that a node has sent as text. It is shown unaltered.
-type printed string
-
-// printedTerms names the values of the API's field current, which is all that a node sends for a destruction, or before release 0.5.
-func printedTerms(words []string) (all []fsm.Term) {
-	for _, word := range words {
-		name, value, _ := strings.Cut(word, ": ")
-		if name == "set_labels" {
-			name, value, _ = strings.Cut("label "+value, "=")
-		}
-		all = append(all, fsm.Term{Name: name, Value: printed(value)})
-	}
-	return all
 }
 
 // notes has why the request needs approval, and then what else the node has added.
@@ -80,11 +63,11 @@ func notes(command fsm.Command, why string, quorums []*vaultpb.Quorum) []Fact {
 }
 
 // changesOfRules puts an old address above the new one, because in a sentence nobody sees that one digit differs.
-func changesOfRules(was, signed *fsm.WalletRules) (all []Fact) {
-	for _, c := range signed.Changes(was, chainName) {
+func changesOfRules(changes []fsm.RuleChange) (all []Fact) {
+	for _, c := range changes {
 		old, _ := c.Was.(fsm.Address)
 		switch next, _ := c.Now.(fsm.Address); {
-		case slices.ContainsFunc(c.Path, named("descriptor")) && was.Descriptor == "": // the signed terms have its keys
+		case slices.ContainsFunc(c.Path, named("descriptor")) && c.Was == "": // the signed terms have its keys
 			all = append(all, warning("change", "the wallet gets its descriptor, which can never be changed"))
 		case old != "" && next != "":
 			what := warning("change", c.Path, " gets another address")
@@ -100,18 +83,22 @@ func changesOfRules(was, signed *fsm.WalletRules) (all []Fact) {
 }
 
 // destruction has the versions and the date. The wait begins only when the request is executed.
-func destruction(c fsm.ChangeKey, current []fsm.Term, now time.Time) (all []Fact) {
+func destruction(c fsm.ChangeKey, r *vaultpb.ChangeRequest, now time.Time) (all []Fact) {
 	const shown = 20
-	if versions := valuesOf(current, "version"); len(versions) == 1 {
+	var versions []fsm.Value
+	for _, v := range r.GetDestroysVersions() {
+		versions = append(versions, v)
+	}
+	wait := r.GetDestroysAfter().AsDuration()
+	if versions == nil {
+		versions, wait = printedDestruction(r)
+	}
+	if len(versions) == 1 {
 		all = append(all, fact("destroys", "version ", versions[0]))
 	} else if len(versions) > 1 {
 		all = append(all, fact("destroys", "versions ", several(versions, shown)))
 	}
-	wait := c.After
-	if reported, err := time.ParseDuration(fsm.Word(fsm.Phrase(valuesOf(current, "after")))); err == nil {
-		wait = cmp.Or(wait, reported)
-	}
-	if wait == 0 {
+	if wait = cmp.Or(c.After, wait); wait == 0 {
 		return append(all, Fact{Name: "date", Value: "after the shortest wait that the key's class allows", Vague: true})
 	}
 	return append(all, fact("date", plain.Date(now.Add(wait)), " at the earliest, which is ", wait, " after the request is executed"))

@@ -16,7 +16,7 @@ func (r *Request) addCurrent(s *fsm.State) (err error) {
 		return nil
 	}
 	if c, is := r.Command.(fsm.ChangeKey); is && c.Action == fsm.ActionDestroy {
-		r.Current = destruction(s, k, c)
+		r.addDestruction(s, k, c)
 	} else if was := current(s, k, r.Command); was != nil {
 		if _, rules := was.(fsm.SetWalletRules); !rules { // Difference has their text
 			r.Current = fsm.Words(was)
@@ -62,16 +62,18 @@ func current(s *fsm.State, k *fsm.Key, command fsm.Command) fsm.Command {
 	return nil
 }
 
-// destruction has the versions that would be destroyed, and the wait.
-func destruction(s *fsm.State, k *fsm.Key, c fsm.ChangeKey) (all []string) {
+// addDestruction adds the versions that would be destroyed, and the wait.
+func (r *Request) addDestruction(s *fsm.State, k *fsm.Key, c fsm.ChangeKey) {
 	for _, v := range k.Versions {
 		unconfirmed := v.State == fsm.StateDestroyScheduled && v.DestroyAt.IsZero()
 		if (c.Version == 0 || c.Version == v.Version) && (unconfirmed || v.State != fsm.StateDestroyScheduled && v.State.Accepts(c.Action)) {
-			all = append(all, fmt.Sprintf("version: %d", v.Version))
+			r.Destroys = append(r.Destroys, v.Version)
+			r.Current = append(r.Current, fmt.Sprintf("version: %d", v.Version))
 		}
 	}
 	class, _ := s.Classes().Get(k.Class)
-	return append(all, fmt.Sprintf("after: %s", cmp.Or(c.After, class.MinDestroyWait)))
+	r.DestroysAfter = cmp.Or(c.After, class.MinDestroyWait)
+	r.Current = append(r.Current, fmt.Sprintf("after: %s", r.DestroysAfter))
 }
 
 // beforeUpdate is the update with the key's present value in each field that it replaces. Labels that the key lacks are left out.

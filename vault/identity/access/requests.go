@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -32,6 +33,9 @@ type Request struct {
 	Current []string
 	// CurrentCommand has them as an encoded command.
 	CurrentCommand []byte
+	// Destroys has the versions that an open request would destroy, and DestroysAfter the wait.
+	Destroys      []fsm.Version
+	DestroysAfter time.Duration
 	// OpenIn is the state in which the request is waiting or approved; nil for any other request.
 	OpenIn *fsm.State
 }
