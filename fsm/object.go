@@ -168,15 +168,6 @@ func (s *State) objectStopped(k *Key) bool {
 	return k.stopped() || s.cluster.Lockdown(k) != nil || s.cluster.Hold.Holds(k)
 }
 
-// Advise returns the message of a Permission for a caller. It leaves out the advice to rotate if the key is an object, which cannot be
-// rotated. Permit keeps that advice, because its messages are also the results of log entries.
-func (k *Key) Advise(message string) string {
-	if rest, advised := strings.CutSuffix(message, remedy(StateSuspended)); advised && k.Object != nil {
-		return rest + "an officer can resume it (conclave key resume)"
-	}
-	return message
-}
-
 func (a attempt) ifDestroyedByClient(Permission) Permission {
 	return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: %s",
 		suggest.Command("conclave kmip restore %s", a.name))

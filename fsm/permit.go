@@ -70,6 +70,7 @@ const (
 	publicOnly                     // the private key is somebody else's
 	notOfKind                      // the row of the key's kind does not list the use
 	belowStrictKinds               // see strictKindLevel
+	isObject                       // a KMIP client manages the key
 	destroyedByClient              // see DestroyObject
 	signaturesRefused              // the use is a verification, and KeyVersion.SignaturesRefused is set
 	paused                         // the version is deactivated, and suspended with its key
@@ -111,6 +112,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	a.note(keyDestroyed, k.Destroyed())
 	a.note(publicOnly, k.PublicOnly)
 	a.note(notOfKind, !slices.Contains(a.kind.Uses, op))
+	a.note(isObject, k.Object != nil)
 	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
 	a.note(signaturesRefused, v.SignaturesRefused && (op == OpVerify || op == OpVerifyMAC))
 	a.note(paused, v.status().paused())
@@ -141,7 +143,7 @@ func (a *attempt) decide() Permission {
 
 func (a attempt) ifDestroyed(Permission) Permission {
 	return denyUse(CodeState, "the key is %s, and not even its public key remains: %s is not possible; %s",
-		a.state, a.op.Verb(), remedy(a.state))
+		a.state, a.op.Verb(), a.remedy(a.state))
 }
 
 func (a attempt) ifInvalid(p Permission) Permission {
@@ -191,7 +193,7 @@ func (a attempt) ifPartnerKeyStopped(p Permission) Permission {
 
 func (a attempt) ifKeySuspended(p Permission) Permission {
 	if a.op == OpExport {
-		return denyUse(CodeState, "the key is suspended: its material cannot be exported; %s", remedy(StateSuspended))
+		return denyUse(CodeState, "the key is suspended: its material cannot be exported; %s", a.remedy(StateSuspended))
 	}
 	return p
 }
@@ -249,7 +251,7 @@ func (a *attempt) onlyVerifies() bool { return a.is(publicOnly) && a.op == OpVer
 func (a *attempt) inState(state KeyState) Permission {
 	switch a.deed.use {
 	case protects:
-		return permitProtection(a.op, state)
+		return a.permitProtection(state)
 	case processes:
 		return a.permitProcessing(state)
 	case verifies:
@@ -276,11 +278,11 @@ func denyUse(code Code, format string, args ...any) Permission {
 }
 
 // permitProtection: new protection is made with active keys only.
-func permitProtection(op Action, state KeyState) Permission {
+func (a *attempt) permitProtection(state KeyState) Permission {
 	if state == StateActive {
 		return allowUse()
 	}
-	return denyUse(CodeState, "the key version is %s: %s needs an active one; %s", state, op.Verb(), remedy(state))
+	return denyUse(CodeState, "the key version is %s: %s needs an active one; %s", state, a.op.Verb(), a.remedy(state))
 }
 
 // permitProcessing: data that was protected while the key was good may be processed longer.
@@ -299,7 +301,7 @@ func (a *attempt) permitProcessing(state KeyState) Permission {
 	case StateCompromised:
 		return permitException(a.op, state.String(), warnUse(state).Warning, a.reason)
 	default:
-		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), remedy(state))
+		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), a.remedy(state))
 	}
 }
 
@@ -318,7 +320,7 @@ func (a *attempt) permitExport(state KeyState) Permission {
 	switch state {
 	case StatePreActive, StateActive, StateDeactivated:
 	default:
-		return denyUse(CodeState, "the key version is %s: its material cannot be exported; %s", state, remedy(state))
+		return denyUse(CodeState, "the key version is %s: its material cannot be exported; %s", state, a.remedy(state))
 	}
 	if !a.class.Export {
 		return denyUse(CodeState, "class %s does not allow exports", a.class.Name)
@@ -336,7 +338,7 @@ func (a *attempt) permitRewrap(state KeyState) Permission {
 	case StateActive, StateDeactivated, StateCompromised:
 		return a.permitProcessing(state)
 	default:
-		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), remedy(state))
+		return denyUse(CodeState, "the key version is %s: %s is not possible; %s", state, a.op.Verb(), a.remedy(state))
 	}
 }
 
@@ -345,7 +347,7 @@ func (a *attempt) permitSuspended() Permission {
 	switch {
 	case !a.class.DecryptWhileSuspended:
 		return denyUse(CodeState, "the key version is suspended and class %s does not permit %s until it is resumed; %s",
-			a.class.Name, a.op.Verb(), remedy(StateSuspended))
+			a.class.Name, a.op.Verb(), a.remedy(StateSuspended))
 	case strings.TrimSpace(a.reason) == "":
 		return denyUse(CodeState, "the key version is suspended: class %s permits %s only with a reason", a.class.Name, a.op.Verb())
 	default:
@@ -363,6 +365,14 @@ func permitVerify(state KeyState) Permission {
 	default:
 		return denyUse(CodeState, "the key version is %s: nothing can have been signed with it; %s", state, remedy(state))
 	}
+}
+
+// remedy leaves out the advice to rotate a suspended object, because an object cannot be rotated.
+func (a *attempt) remedy(state KeyState) string {
+	if state == StateSuspended && a.is(isObject) {
+		return "an officer can resume it (conclave key resume)"
+	}
+	return remedy(state)
 }
 
 // remedy says what to do about a state.

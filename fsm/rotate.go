@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // RotateKey adds Version, which must be the number after the last one, and makes it primary, at once or on a date.
@@ -65,7 +67,8 @@ func (c RotateKey) add(x *execution, from origin) error {
 	}
 	if by := k.suspension(); by.Index != 0 && !c.Suspended { // perhaps a moment ago: an HSM takes its time for a new version
 		return refuse(CodeState, "key %s is suspended (%s), and a new version would make it usable again: "+
-			"check with the person who suspended it; to rotate anyway, use conclave key rotate --suspended", k.Name, clip(by.Reason))
+			"check with the person who suspended it; to rotate anyway, use %s",
+			k.Name, clip(by.Reason), suggest.Command("conclave key rotate %s --suspended", k.Name))
 	}
 	if last := k.Versions[len(k.Versions)-1].Version; c.Version != last+1 {
 		return refuse(CodeVersionConflict, "key %s has version %d, so the next is %d, not %d: read it again", k.Name, last, last+1, c.Version)

@@ -16,7 +16,7 @@ import (
 // mayMatchProse lists the functions that may look into a message, a reason or a detail, under the reason why they must.
 var mayMatchProse = map[string][]string{
 	"documented keywords": {
-		"fsm/revocation.go ParseRevocation", "transport/transit/keys.go below", "transport/transit/keyconfig.go configure",
+		"fsm/revocation.go ParseRevocation", "transport/transit/keys.go below",
 		"transport/transit/keyconfig.go softDeleted", "transport/transit/keyconfig.go minEncryptionWasSet",
 	},
 	"a stored or signed text is the only record of the fact": {
@@ -25,19 +25,18 @@ var mayMatchProse = map[string][]string{
 	},
 	"released nodes send the fact only as text": {
 		"cmd/internal/commands/report/access.go namesRule", "vault/identity/members/status.go hideDetails",
-		"transport/advice/approval/report.go report",
+		"transport/advice/approval/oldnodes.go splitWhy",
 	},
 	"a library or another product has no typed error": {
 		"cluster/store/store.go Absent", "cmd/conclave-acme/request.go explain", "cmd/internal/yamlfile/parse.go Parse",
 		"hsm/pkcs11/ckr.go codeName", "vault/audit/feed/webhook/elasticsearch.go bulkReceipt", "vault/audit/feed/webhook/webhook.go post",
 		"vault/files/textfile/causes.go RequestError", "vault/files/textfile/containers.go openPKCS7",
 		"vault/files/textfile/containers.go openPKCS8", "vault/files/textfile/jwk.go openJWK",
-		"cmd/internal/commands/access/devicepoll.go RoundTrip", "cmd/internal/commands/access/loginflow.go Token",
+		"cmd/internal/commands/access/loginflow.go Token",
 	},
 	"it withholds a text that repeats a secret": {"vault/identity/oidc/relay.go answer"},
 	"it only chooses the wording of an error, by a part that no user writes": {
-		"cmd/internal/commands/backups/verify.go verify", "cmd/internal/nodesocket/health.go unable", "fsm/object.go Advise",
-		"vault/audit/usage/open.go resume",
+		"cmd/internal/commands/backups/verify.go verify", "cmd/internal/nodesocket/health.go unable",
 	},
 }
 

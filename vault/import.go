@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -285,7 +286,9 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 	case alg != "" && string(alg) != k.Algorithm:
 		return fsm.Key{}, 0, fmt.Errorf("%w: key %s is for %s, not for %.40s", control.ErrInvalid, name, k.Algorithm, alg)
 	case maker != c.ID && maker.Role() != fsm.RoleAdministrator && k.Exports(ks.plane.State().Classes().Record(k.Class)): // he may have taken the name to get this secret
-		return fsm.Key{}, 0, fmt.Errorf("%w: key %s was made by %s, and is exportable; import under another name, or forbid its export first (conclave key update --never-exportable)", control.ErrInvalid, name, fsm.WhoOf(maker))
+		return fsm.Key{}, 0, fmt.Errorf("%w: key %s was made by %s, and is exportable; import under another name, "+
+			"or forbid its export first (%s)",
+			control.ErrInvalid, name, fsm.WhoOf(maker), suggest.Command("conclave key update %s --never-exportable", name))
 	}
 	made, err := ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Next: true}, w)
 	if err != nil {

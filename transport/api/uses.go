@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
@@ -75,7 +76,7 @@ func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 		return missing("possibly the uses in the last half second before the node was killed, crashed or lost power")
 	case usage.KindLost:
 		return missing(fmt.Sprintf("an unknown number of uses from %s until the node was killed, crashed or lost power, because the usage log "+
-			"or its disk was full", e.Since.Format(time.RFC3339)))
+			"or its disk was full", plain.Stamp(e.Since)))
 	}
 	kind, key, id := "use", string(keyName(e.KeyID)), e.KeyID
 	switch e.Kind { // these have the name that the request gave

@@ -152,9 +152,6 @@ func drills(all []*vaultpb.CustodianDrill) (dates []deadline) {
 	return dates
 }
 
-// briefly is the visit for calls that a page can do without.
-func (v *visit) briefly() (*visit, context.CancelFunc) { return v.limited(glance) }
-
 func (v *visit) limited(bound time.Duration) (*visit, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(v.ctx(), bound)
 	brief := *v

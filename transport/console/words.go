@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -27,7 +28,7 @@ const day = 24 * time.Hour
 // words are what templates may call.
 var words = template.FuncMap{
 	"to": to, "due": due, "troubled": troubled, "date": date, "when": when,
-	"span": plain.Roughly, "number": plain.Number[uint64], "size": plain.Size,
+	"span": plain.Roughly, "number": plain.Number[uint64], "size": space.Size,
 	"tone": tone, "sentence": sentence, "advise": advise, "line": quote.Line,
 	"who":     who,
 	"command": suggest.Command,

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -106,7 +107,7 @@ func checkDates(message any) error {
 		t, isDate := v.Value.Message().Interface().(*timestamppb.Timestamp)
 		if isDate && (!t.IsValid() || !t.AsTime().After(time.Unix(0, 0))) {
 			return fmt.Errorf("%w: %s is %s, which is not a date after 1970; omit it to give no date",
-				control.ErrInvalid, v.Step.FieldDescriptor().Name(), t.AsTime().Format(time.RFC3339))
+				control.ErrInvalid, v.Step.FieldDescriptor().Name(), plain.Stamp(t.AsTime()))
 		}
 		return nil
 	})

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -105,9 +106,9 @@ func (v *visitor) principal() (policy.Principal, error) {
 		return who, nil
 	case !sure: // the next node may know better
 		return policy.Principal{}, kind.New(kind.Unavailable, fmt.Sprintf("your credential expired on %s according to this node's clock, which "+
-			"it has not compared with the other nodes' clocks", v.until.Format(time.RFC3339)), nil)
+			"it has not compared with the other nodes' clocks", plain.Stamp(v.until)), nil)
 	}
-	return policy.Principal{}, fmt.Errorf("%w: it expired on %s", policy.ErrUnauthenticated, v.until.Format(time.RFC3339))
+	return policy.Principal{}, fmt.Errorf("%w: it expired on %s", policy.ErrUnauthenticated, plain.Stamp(v.until))
 }
 
 // certificate names the one that the connection has proved; empty if there is none.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/identity/awscreds"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -95,7 +96,7 @@ func (s *Pipeline) verify(v *visitor, sig *Signature, state *fsm.State, c *fsm.C
 		sig.Wrong = true
 		// The SDKs look for the words "Signature expired", and then correct their clock by the Date header.
 		return fmt.Errorf("%w: Signature expired: it was made at %s, and the cluster's time is %s; the limit is 5 minutes",
-			policy.ErrUnauthenticated, sig.Time.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+			policy.ErrUnauthenticated, plain.Stamp(sig.Time), plain.Stamp(now))
 	}
 	v.serial = c.Serial
 	v.hold(state, c)

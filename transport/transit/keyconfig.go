@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -93,7 +94,8 @@ func (r catalog) update(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 		label(byMountLabel, false)
 		req.NeverExportable = !asked
 	case !asked && exportable && r.has("exportable"):
-		r.warn("key %s stays exportable, as in Vault; to forbid its export permanently, run: conclave key update --never-exportable", k.GetName())
+		r.warn("key %s stays exportable, as in Vault; to forbid its export permanently, run: %s",
+			k.GetName(), suggest.Command("conclave key update %s --never-exportable", k.GetName()))
 	}
 	if r.noBackup(); req.SetLabels == nil && req.RemoveLabels == nil && req.RotateEvery == nil {
 		return nil
@@ -141,7 +143,7 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 	decrypts, encrypts, update := max(r.number("min_decryption_version"), 1), r.number("min_encryption_version"), r.update(k)
 	moves := r.has("min_decryption_version")
 	comesBack := func(v *vaultpb.KeyVersion) bool {
-		return v.GetVersion() >= decrypts && v.GetSuspendedFor() == retired && !doomed(v)
+		return v.GetVersion() >= decrypts && below(v) && !doomed(v)
 	}
 	if r.checkMinimums(k, decrypts, encrypts, comesBack); r.err != nil {
 		return nil, r.err

@@ -375,7 +375,7 @@ func refusal(p fsm.Permission, k fsm.Key, v fsm.KeyVersion) error {
 	if p.Code == fsm.CodeUnsupported {
 		kind = ErrWrongKey
 	}
-	return &VersionError{Err: kind, Key: k.Name, Version: v.Version, Why: k.Advise(p.Message)}
+	return &VersionError{Err: kind, Key: k.Name, Version: v.Version, Why: p.Message}
 }
 
 // VersionError reports that a key version does not permit a use.

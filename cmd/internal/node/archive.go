@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -92,7 +92,7 @@ func (n *node) logsTrouble() string {
 	if now := n.usage.Trouble(); now != "" {
 		all = append(all, now)
 	} else if in := n.usageFullIn(); in != 0 && in < warnFull {
-		all = append(all, fmt.Sprintf("its usage log will be full in about %s at the current rate", space.Span(in)))
+		all = append(all, fmt.Sprintf("its usage log will be full in about %s at the current rate", plain.Roughly(in)))
 	}
 	if _, trouble := n.archiveStatus(); trouble != nil {
 		all = append(all, fmt.Sprintf("its archive is behind: %.600s", strings.ToValidUTF8(trouble.Error(), "?")))

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/lease"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault/control"
 )
@@ -133,7 +133,7 @@ func (c consensus) Gossip(id fsm.NodeID) string {
 		}
 	}
 	if since, gone := c.node.Gossip.GoneSince(cluster.NodeID(id)); gone {
-		return "gone since " + since.UTC().Format(time.RFC3339)
+		return "gone since " + plain.Stamp(since)
 	}
 	return "unknown"
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -163,7 +164,7 @@ func beforeGenesis(dataDir string, t hsm.Token, seed members.Seed) error {
 	for _, r := range records {
 		if e, err := fsm.DecodeEvent(r.Data); err == nil && e.Action == "master.activate" {
 			return fmt.Errorf("the master key was generated on %s, so only custodians can appoint an administrator now: conclave "+
-				"ceremony appoint", e.Time.Time().Format(time.DateOnly))
+				"ceremony appoint", plain.Day(e.Time.Time()))
 		}
 	}
 	return nil

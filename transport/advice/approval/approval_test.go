@@ -175,8 +175,8 @@ func TestADestructionHasItsVersionsAndDate(t *testing.T) {
 	has(t, lines(b.Reported)+b.Says(), "a rule requires 2 of @officers", "destroys: versions 1 and 3",
 		"2027-01-08 12:00 UTC at the earliest", "“24h0m0s”")
 	has(t, lines(read(t, c).Reported), "the shortest wait that the key's class allows")
-	typed := &vaultpb.ChangeRequest{Current: []string{"version: 9"}, DestroysVersions: []uint32{1, 3}, DestroysAfter: durationpb.New(7 * day)}
-	has(t, lines(reported(t, c, typed).Reported), lines(b.Reported))
+	says := &vaultpb.ChangeRequest{Current: []string{"version: 9"}, DestroysVersions: []uint32{1, 3}, DestroysAfter: durationpb.New(7 * day)}
+	has(t, lines(reported(t, c, says).Reported), lines(b.Reported))
 	c.After = day // the signed wait counts, whatever the node says
 	has(t, lines(read(t, c, "after: 168h0m0s").Reported), "2027-01-02 12:00 UTC")
 }

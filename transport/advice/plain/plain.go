@@ -27,14 +27,6 @@ func Amount(text string) string {
 // Number separates the thousands of a count.
 func Number[N int | uint64](n N) string { return Amount(fmt.Sprint(n)) }
 
-// Size writes the size of a disk or a log, rounded down.
-func Size(bytes uint64) string {
-	if bytes < 1<<30 {
-		return Number(bytes>>20) + " MiB"
-	}
-	return Number(bytes>>30) + " GiB"
-}
-
 // actionNames are for actions whose description in the table of actions is too long, or fits only the command and not all of its events.
 var actionNames = map[fsm.Action]string{
 	fsm.ActionActivate: "activate", fsm.ActionSuspend: "suspend", fsm.ActionResume: "resume", fsm.ActionDeactivate: "deactivate",

@@ -118,14 +118,15 @@ func Compare(anchors []Head, parts ...Part) (c Comparison, err error) {
 		}
 		before := parts[i-1]
 		if p.First > before.Next || p.Next < before.Next {
-			return c, &Damage{p.Dir, before.Next, fmt.Sprintf("the files in %s end before it, and these have records %d to %d", before.Dir, p.First, p.Next-1)}
+			gap := fmt.Sprintf("the files in %s end before it, and these have records %d to %d", before.Dir, p.First, p.Next-1)
+			return c, &Damage{Path: p.Dir, Number: before.Next, Reason: gap}
 		}
 		hash, _, err := folders[i].hashAt(before.Next)
 		if err != nil {
 			return c, err
 		}
 		if hash != before.Head {
-			return c, &Damage{p.Dir, before.Next, "these files do not continue those in " + before.Dir}
+			return c, &Damage{Path: p.Dir, Number: before.Next, Reason: "these files do not continue those in " + before.Dir}
 		}
 	}
 	for i, a := range anchors {

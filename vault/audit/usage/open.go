@@ -87,7 +87,7 @@ func (l *Log) resume() (cut uint64, err error) {
 			_, _ = (&walker{path: paths[len(paths)-1], key: l.cfg.Key, visit: l.remember}).file()
 		}
 		f, err := w.file()
-		if d, ok := errors.AsType[*Damage](err); ok && d.Number == f.First && d.Reason == errKey.Error() {
+		if d, ok := errors.AsType[*Damage](err); ok && d.Number == f.First && errors.Is(d.cause, errKey) {
 			return 0, fmt.Errorf("%w. If this node has a new token, move the whole folder %s to an archive: custodians can open it (conclave help at-rest)", err, l.cfg.Dir)
 		}
 		if errors.Is(err, release.ErrNewer) {

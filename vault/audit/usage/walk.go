@@ -14,6 +14,8 @@ type Damage struct {
 	Path   string
 	Number uint64
 	Reason string
+
+	cause error // set if the record does not open
 }
 
 func (d *Damage) Error() string {
@@ -212,7 +214,7 @@ func (w *walker) record(r segment.Record, first bool) error {
 		if e, err = openEntry(w.key, r.Number, r.Data); errors.Is(err, datakey.ErrIncomplete) {
 			return fmt.Errorf("usage log: record %d, in %s: %w", r.Number, w.path, err)
 		} else if err != nil {
-			return w.damage(r.Number, err.Error())
+			return &Damage{Path: w.path, Number: r.Number, Reason: err.Error(), cause: err}
 		}
 	}
 	e.Sequence = r.Number

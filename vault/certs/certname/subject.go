@@ -84,12 +84,6 @@ func typeOf(name string) (_ attributeType, rank int, _ error) {
 	return attributeType{name: name, oid: name}, len(attributeTypes), nil
 }
 
-// IsAttribute reports whether a word names a type of attribute.
-func IsAttribute(name string) bool {
-	_, _, err := typeOf(name)
-	return err == nil
-}
-
 func parseOID(text string) (oid asn1.ObjectIdentifier, err error) {
 	if _, err := objectID(text); err != nil {
 		return nil, err

@@ -146,7 +146,7 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 			e.Reasons = append(e.Reasons, "the key is a wallet, and signs only what its rules allow: see conclave wallet check")
 		}
 		if p := s.Permit(d.Action, k, k.PrimaryVersion(), ""); d.Uses() && !p.Allowed {
-			e.refuse(k.Advise(p.Message))
+			e.refuse(p.Message)
 			return e
 		}
 	case q.On.Name != "" && class == nil:

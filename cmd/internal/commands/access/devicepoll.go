@@ -36,16 +36,18 @@ type patientPolls struct {
 // RoundTrip implements http.RoundTripper.
 func (p *patientPolls) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer, body, err := p.poll(r)
-	var refusal struct{ Error string }
+	var refusal struct {
+		Code string `json:"error"`
+	}
 	_ = json.Unmarshal(body, &refusal) // a proxy's error page has no code
 	var retryAfter time.Duration
 	switch {
 	case r.Context().Err() != nil && err != nil, refusedByCluster(err):
 		return nil, err
 	case err != nil:
-	case refusal.Error == "temporarily_unavailable": // a node that relays the poll says this of a 5xx
+	case refusal.Code == "temporarily_unavailable": // a node that relays the poll says this of a 5xx
 		err = errors.New("it is temporarily unavailable")
-	case temporaryStatus(answer.StatusCode) && !slices.Contains([]string{"slow_down", "access_denied", "expired_token"}, refusal.Error):
+	case temporaryStatus(answer.StatusCode) && !slices.Contains([]string{"slow_down", "access_denied", "expired_token"}, refusal.Code):
 		err, retryAfter = fmt.Errorf("status %d", answer.StatusCode), retryAfterOf(answer)
 	default:
 		p.backoff, p.failure = 0, nil

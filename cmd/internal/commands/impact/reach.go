@@ -410,7 +410,7 @@ func IsGood(r *vaultpb.Certificate) bool {
 // warnOfHeldLimits follows a release, and also its refusal, which says that no key is held.
 func (r Reach) warnOfHeldLimits(ctx context.Context, req *vaultpb.ReleaseKeysRequest) {
 	if limited, _ := r.held(ctx, req.GetName(), true); len(limited) > 0 && !req.GetLimits() {
-		r.Env.Say("warning: the usage limits of %s, such as %s, are still held: conclave key release --limits",
-			Amount(len(limited), "key", "keys"), limited[0])
+		r.Env.Say("warning: the usage limits of %s, such as %s, are still held: %s",
+			Amount(len(limited), "key", "keys"), limited[0], suggest.Command("conclave key release %s --limits", limited[0]))
 	}
 }
