@@ -13,7 +13,7 @@
 //   - Records need not be consecutive: a node that installed a snapshot has a gap until Fill closes it.
 //   - A journal begins at its floor (Raise), which never goes down. Below it nothing is read, written, checked or missed; the tree's frontier there stands for it all.
 //   - Nothing is durable before Sync has returned.
-//   - Memory does not grow with history, but for eight bytes for every 256 records. The hashes of the tree (tree.hashes) and the
+//   - Memory does not grow with history, but for 24 bytes for every 256 records. The hashes of the tree (tree.hashes) and the
 //     index by subject (*.idx) are files, derived from the records and made anew where they are missing or do not fit.
 //
 // A Journal is safe for concurrent use. It starts no goroutine.

@@ -149,3 +149,64 @@ func TestLookupAfterAReplacement(t *testing.T) {
 		wantSubject(t, j, s, 0, 400, 1000)
 	}
 }
+
+// TestLookupReadsNoRecordAfterIndexAhead also holds after a restart, a filled gap and archiving.
+func TestLookupReadsNoRecordAfterIndexAhead(t *testing.T) {
+	dir, opened, readable := t.TempDir(), 0, false
+	var j *journal.Journal
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	start := func() {
+		j = open(t, dir)
+		j.IndexBy(func(data []byte) (string, bool) {
+			opened++
+			return string(data), readable
+		})
+	}
+	add := func(from, to uint64) {
+		var data [][]byte
+		for i := from; i < to; i++ {
+			data = append(data, fmt.Appendf(nil, "s%d", i%10))
+		}
+		must(j.AppendAll(from, data))
+		must(j.IndexAhead())
+	}
+	check := func(when string, from, to uint64) {
+		t.Helper()
+		for range segments(t, dir) {
+			must(j.IndexAhead())
+		}
+		opened = 0
+		for subject := range 10 {
+			wantSubject(t, j, subject, from, to, 1000)
+		}
+		if opened > 0 {
+			t.Errorf("%s: the lookups read %d records", when, opened)
+		}
+	}
+	start()
+	add(0, 700)
+	readable = true
+	check("after the log key became complete", 0, 700)
+	add(900, 1000) // as after an installed snapshot
+	add(700, 900)
+	add(1000, 1100)
+	check("after a gap", 0, 1100)
+	must(j.Close())
+	start()
+	check("after a restart", 0, 1100)
+
+	indexes, err := filepath.Glob(filepath.Join(dir, "*.idx"))
+	must(err)
+	content, err := os.ReadFile(indexes[0])
+	must(err)
+	write(t, indexes[0], make([]byte, len(content)))
+	wantSubject(t, j, 4, 0, 1100, 1000)
+	check("after damage to an index that was in use", 0, 1100)
+	must(j.Raise(512, make([][32]byte, 1)))
+	check("after archiving", 512, 1100)
+}

@@ -52,7 +52,7 @@ type Journal struct {
 
 	subject  func(data []byte) (string, bool) // see IndexBy
 	indexing sync.Mutex                       // one lookup at a time; before mu
-	growing  recentIndex                      // under indexing
+	indexes  map[*segment.File]*segmentIndex  // under indexing
 }
 
 // Open scans the segments in dir, which is made (0700) if missing. Records are sealed under key. One that it does not open counts as damaged, so the caller makes sure
@@ -94,6 +94,7 @@ func scan(dir string, key *datakey.Key, floor Floor) (*Journal, error) {
 	}
 	j := &Journal{dir: dir, key: key, subject: func([]byte) (string, bool) { return "", false }}
 	j.floor.Store(&floor)
+	j.indexes = map[*segment.File]*segmentIndex{}
 	for _, p := range paths {
 		s, err := segment.Open(p, magic)
 		if err != nil {

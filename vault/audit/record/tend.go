@@ -73,10 +73,13 @@ func (k *Keeper) noticeDamage(leaf uint64) {
 	}
 }
 
-// mendLog closes gaps, drops what may leave, and looks at some more records.
+// mendLog closes gaps, indexes new records, drops what may leave, and looks at some more records.
 func (k *Keeper) mendLog(ctx context.Context, at *scan) error {
 	if err := k.fetchMissing(ctx); err != nil {
 		return err
+	}
+	if err := k.cfg.Journal.IndexAhead(); err != nil { // the log is whole without it, and a lookup returns the error
+		k.log.Debug("the lifecycle log could not be indexed", "err", err)
 	}
 	return errors.Join(k.dropOld(k.plane.State()), k.lookThrough(ctx, at))
 }
