@@ -30,12 +30,11 @@ func (d *dialect) show(verb string) (string, bool) {
 		return showKey(k), true
 	case "keys": // keys [all] [prefix=P] [after=NAME] [limit=N]; all: the destroyed ones too
 		var out strings.Builder
-		list := s.Keys
-		if d.has("all") {
-			list = s.AllKeys
-		}
-		for _, k := range list(d.option("prefix", ""), fsm.KeyName(d.option("after", "")), int(d.number("limit", 0))) {
-			fmt.Fprintln(&out, k.Name)
+		names := walked(s, fsm.KeyWalk{Prefix: d.option("prefix", ""), After: fsm.KeyName(d.option("after", "")), Destroyed: d.has("all")})
+		for i, name := range names {
+			if limit := int(d.number("limit", 0)); limit == 0 || i < limit {
+				fmt.Fprintln(&out, name)
+			}
 		}
 		return out.String(), true
 	case "count":

@@ -15,7 +15,7 @@
 //	the machine            machine, execution, entry, result, errors, requests, actions, rights, level, levelneeds, limits
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
-//	                       keytable, storedkey, requesttable, usetable
+//	                       keytable, storedkey, shortlist, requesttable, usetable
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, copies,
 //	                       revocation

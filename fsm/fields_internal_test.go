@@ -58,7 +58,7 @@ func TestEveryFieldOfAClassIsAControl(t *testing.T) {
 // TestSnapshotsHaveEveryFieldOfTheState: a node that is restored from a snapshot without one goes another way at the next entry.
 func TestSnapshotsHaveEveryFieldOfTheState(t *testing.T) {
 	derived := []string{"drained", "wrapped", "access", "byName", "form", "parts", "digestOnce", "copying", "digest", "windows",
-		"heldDestructions", "sampled"}
+		"heldDestructions", "sampled", "holding"}
 	written := func(s *State) []byte {
 		var b bytes.Buffer
 		if err := s.WriteSnapshot(&b); err != nil {

@@ -408,13 +408,15 @@ func (s *State) setKey(k Key) {
 	}
 }
 
-// tally counts the versions of a key by their master, and the compromised ones by their material, and indexes its object.
+// tally counts the versions of a key by their master, and the compromised ones by their material, and indexes the key.
 // nil: there is none.
 func (k *Key) tally(s *State, by int) {
 	if k == nil {
 		return
 	}
 	k.indexObject(s, by)
+	k.mark(s, by)
+	k.forgetHoldAnswer(s)
 	for _, v := range k.Versions {
 		if len(v.Blob) > 0 {
 			s.wrapped[v.Generation%2] += by

@@ -89,6 +89,9 @@ func TestApplyDeterministic(t *testing.T) {
 			if diff := cmp.Diff(events, events2); err != nil || r != r2 || diff != "" {
 				rt.Fatalf("index %d: %+v and %+v, %v\n%s", s.index, r, r2, err, diff)
 			}
+			if err := checkShortlists(s.m.State()); err != nil {
+				rt.Fatal(err)
+			}
 			switch rapid.IntRange(0, 6).Draw(rt, "snapshot") {
 			case 0:
 				other = restored(t, snapshot(t, other.Publish()))

@@ -96,7 +96,8 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 	a, b := s.m.State(), restored(t, snapshot(t, s.m.State())).State()
 	for what, pair := range map[string][2]any{
 		"cluster": {a.Cluster(), b.Cluster()}, "nodes": {a.Nodes(), b.Nodes()}, "certificates": {a.Certificates("", 0), b.Certificates("", 0)},
-		"rosters": {a.Rosters(), b.Rosters()}, "keys": {a.AllKeys("", "", 0), b.AllKeys("", "", 0)}, "barriers": {a.Barriers().Pending(), b.Barriers().Pending()},
+		"rosters": {a.Rosters(), b.Rosters()}, "keys": {allKeys(a), allKeys(b)},
+		"barriers":    {a.Barriers().Pending(), b.Barriers().Pending()},
 		"restriction": {a.Barriers().Last(), b.Barriers().Last()}, "time": {a.Time(), b.Time()}, "frontier": {a.Frontier().Hashes(), b.Frontier().Hashes()},
 		"token": {first(a.JoinToken(uuid("open"))), first(b.JoinToken(uuid("open")))}, "master": {first(a.Master()), first(b.Master())},
 		"genesis": {first(a.Ceremonies().Get(fsm.CeremonyID(uuid("genesis")))), first(b.Ceremonies().Get(fsm.CeremonyID(uuid("genesis"))))},

@@ -2,18 +2,17 @@ package fsm
 
 import (
 	"fmt"
-	"iter"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // State is the whole state at one index. A published one is immutable: any goroutine may read it without a lock, for as long
 // as it likes, while the Machine goes on. What its methods return is safe to keep; slices in it must not be modified.
 //
 // Maps are copy-on-write B-trees that share their nodes between states; slices and what pointers lead to are never modified
-// in place, only replaced. States share three caches: the places of names (keyIndex), hashes (keyParts, lazySum), and
-// unpacked keys (storedKey).
+// in place, only replaced. States share four caches: the places of names (keyIndex), hashes (keyParts, lazySum),
+// unpacked keys (storedKey), and whether any key is held (holdAnswer).
 type State struct {
 	applied     uint64
 	now         Time
@@ -44,6 +43,7 @@ type State struct {
 	perClass     sorted[string, int]     // derived: how many of keys are of which class
 	tainted      sorted[string, reports] // derived: by the hash of each material that is compromised
 	schedule     sortedDues              // derived: dates of keys and tokens
+	marks        sortedDues              // derived: see Shortlist
 	uses         useTable
 	worn         sorted[KeyID, Version] // derived: of uses, what nears its bound
 	objects      sorted[string, *Key]   // derived: the index of KMIP objects
@@ -89,9 +89,10 @@ type State struct {
 	master     *Master    // nil before genesis
 	ceremonies []Ceremony // in the order they began, at most MaxCeremonies
 
-	form       canonical // of the last event, kept for its room; only the machine's working copy has one
-	parts      *keyParts // shared with the other states of the machine
-	sampled    bool      // see Rehearse
+	form       canonical                   // of the last event, kept for its room; only the machine's working copy has one
+	parts      *keyParts                   // shared with the other states of the machine
+	holding    *atomic.Pointer[holdAnswer] // see HeldSince
+	sampled    bool                        // see Rehearse
 	digestOnce sync.Once
 	copying    sync.Mutex // of Preview: copying marks both trees
 	digest     [32]byte
@@ -157,6 +158,7 @@ func newState() *State {
 		issuedEnds: newSorted[string, *Issued](), issuedCounts: newSorted[string, int](), windows: newWindows(),
 		requests: requests{perActor: newSorted[Actor, int](), urgentOrder: newSorted[uint64, requestKey]()},
 	}
+	s.marks, s.holding = newSchedule(), new(atomic.Pointer[holdAnswer])
 	s.objects = newSorted[string, *Key]()
 	for _, k := range kinds {
 		k.init(s)
@@ -173,6 +175,7 @@ func (s *State) copy() *State {
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),
 	}
+	c.marks, c.holding = s.marks.copy(), s.holding
 	c.objects, c.sampled = s.objects.copy(), s.sampled
 	for _, k := range kinds {
 		k.copy(s, c)
@@ -349,28 +352,6 @@ func (s *State) Keys(prefix string, after KeyName, limit int) []Key {
 	var page []Key
 	ascend(s.keys, prefix, after, limit, func(k *storedKey) { page = append(page, *k.unpack(new(Key))) })
 	return page
-}
-
-// KeyRecords goes through the keys that Keys lists, and destroyed ones too if asked. wanted sees each name before its record is touched.
-// A key and its Versions are valid only until the next step. To keep a key, get it from KeyRecord.
-func (s *State) KeyRecords(prefix string, after KeyName, destroyed bool, wanted func(KeyName) bool) iter.Seq[*Key] {
-	return func(yield func(*Key) bool) {
-		if !destroyed {
-			var room Key
-			defer room.vacate()
-			s.keys.Ascend(max(after, KeyName(prefix)), func(name KeyName, k *storedKey) bool {
-				return strings.HasPrefix(string(name), prefix) && (name == after || !wanted(name) || yield(k.unpack(&room)))
-			})
-			return
-		}
-		for page := s.AllKeys(prefix, after, 1000); len(page) > 0; page = s.AllKeys(prefix, page[len(page)-1].Name, 1000) {
-			for i := range page {
-				if wanted(page[i].Name) && !yield(&page[i]) {
-					return
-				}
-			}
-		}
-	}
 }
 
 func deref[T any](p *T, ok bool) (T, bool) {

@@ -154,17 +154,6 @@ func (n KeyCount) room() error {
 	return nil
 }
 
-// AllKeys is Keys with the destroyed ones among them.
-func (s *State) AllKeys(prefix string, after KeyName, limit int) []Key {
-	page := s.Keys(prefix, after, limit)
-	ascend(s.tombstones.records, prefix, after, limit, func(record string) { page = append(page, *unearthed(record)) })
-	slices.SortFunc(page, func(a, b Key) int { return strings.Compare(string(a.Name), string(b.Name)) })
-	if limit > 0 && len(page) > limit {
-		page = page[:limit]
-	}
-	return page
-}
-
 // ascend yields by name at most limit (0 or less: all) objects whose names begin with prefix and come after a name ("": from the start).
 func ascend[V any](objects sorted[KeyName, V], prefix string, after KeyName, limit int, yield func(V)) {
 	n := 0

@@ -171,6 +171,7 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 				q.Filter.States = append(q.Filter.States, state.String())
 			}
 		}
+		q.Filter.endingWithin = q.EndingWithin
 		page, err := ds.keys.List(ctx, c, q.Filter, q.Token, q.Size)
 		return page, 0, err
 	}

@@ -88,7 +88,7 @@ func readPosition(order, token string) (position, error) {
 	return position{}, fmt.Errorf("%w: the page token %.40q is not of this order; list again from the beginning", control.ErrInvalid, token)
 }
 
-// sorted returns one page in the filter's order. It visits every key once, and holds at most two pages.
+// sorted returns one page in the filter's order. It visits each candidate once, and holds at most two pages.
 func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, token string, size int) (KeyPage, error) {
 	field, reversed := strings.CutPrefix(f.OrderBy, "-")
 	value, compare := keyOrders[field], position.compare
@@ -137,11 +137,11 @@ func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c pol
 }
 
 // eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked first, except for what
-// the caller can read in the log anyway: names and states. Visit must not keep the key (see KeyRecords).
+// the caller can read in the log anyway: names and states. Visit must not keep the key (see State.Walk).
 func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
 	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0
-	for k := range s.KeyRecords(f.Prefix, "", f.wantsDestroyed(), func(name fsm.KeyName) bool { return !readsLog || named(name) }) {
+	for k := range s.Walk(f.walk(s, now, "", readsLog)) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}

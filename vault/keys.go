@@ -321,10 +321,16 @@ type KeyFilter struct {
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
 	OrderBy    string        // one of keyOrders, after a "-" in reverse; empty: by name, without counting
+
+	// endingWithin lets the list leave out keys that have no loss of use so long before or after now; 0: it may not.
+	endingWithin time.Duration
 }
 
 // maxScan is how many keys one call looks at for a filter. The page token names the last one, so the scan goes on to a key that the caller may see.
 var maxScan = 100_000
+
+// objectKind is the only kind of key that has an index.
+const objectKind = "kmip-object"
 
 // maxParts of a name in one search.
 const maxParts = 8
@@ -380,11 +386,13 @@ func (f KeyFilter) owner() fsm.Who {
 	return fsm.Who(strings.TrimPrefix(strings.TrimPrefix(f.Owner, "user/"), "foreign/"))
 }
 
-// inState: an older version that is active still signs, and one that waits will. What a compromised version signed is still in the world; what an older one encrypted is lost with it.
 func (f KeyFilter) inState(k fsm.Key) bool {
-	return among(f.States, k.PrimaryVersion().State.String()) || slices.ContainsFunc(k.Versions, func(v fsm.KeyVersion) bool {
-		return (v.State <= fsm.StateActive || v.State == fsm.StateCompromised || v.State == fsm.StateDestroyScheduled || v.State == fsm.StateDestroying) && slices.Contains(f.States, v.State.String())
-	})
+	for state := range k.ListedAs {
+		if among(f.States, state.String()) {
+			return true
+		}
+	}
+	return false
 }
 
 func among(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }
@@ -452,14 +460,10 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 }
 
 func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, after fsm.KeyName, size int) (KeyPage, error) {
-	// Rights come first: else the time that a filter takes tells of keys that are somebody else's. Who reads the log knows every name anyway.
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
-	first := func(fsm.KeyName) bool { return true }
-	if policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil {
-		first = named
-	}
+	readsLog := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
 	page, looked := KeyPage{Index: s.Applied()}, 0
-	for k := range s.KeyRecords(f.Prefix, after, f.wantsDestroyed(), first) {
+	for k := range s.Walk(f.walk(s, now, after, readsLog)) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return KeyPage{}, ctx.Err()
 		}
@@ -479,6 +483,41 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 		}
 	}
 	return page, nil
+}
+
+// walk chooses the keys to look at. Skipping keys before rights are checked would let the duration of a call tell of other callers'
+// keys. So it is done only for readers of the log, who know names and states anyway, and for a count over the whole catalog, which cannot
+// be aimed at a name.
+func (f KeyFilter) walk(s *fsm.State, now fsm.Time, after fsm.KeyName, readsLog bool) fsm.KeyWalk {
+	w := fsm.KeyWalk{Prefix: f.Prefix, After: after, Destroyed: f.wantsDestroyed()}
+	if !readsLog {
+		if f.OrderBy != "" && f.Prefix == "" {
+			w.Among = f.shortlistStates(s)
+		}
+		return w
+	}
+	switch w.Wanted = f.named(); {
+	case f.endingWithin != 0:
+		w.Among = s.ShortlistLosses(now, f.endingWithin)
+		w.Destroyed = w.Destroyed && s.Schedule().LastKeyDestroyed() >= now.Add(-f.endingWithin)
+	case f.DueWithin != 0:
+		w.Among = s.ShortlistDue(now.Add(f.DueWithin))
+	case slices.Equal(f.Kinds, []string{objectKind}):
+		w.Among = s.ShortlistObjects()
+	default:
+		w.Among = f.shortlistStates(s)
+	}
+	return w
+}
+
+func (f KeyFilter) shortlistStates(s *fsm.State) fsm.Shortlist {
+	var states []fsm.KeyState
+	for state := fsm.StatePreActive; state <= fsm.StateDestroyedCompromised; state++ {
+		if slices.Contains(f.States, state.String()) {
+			states = append(states, state)
+		}
+	}
+	return s.ShortlistStates(states...)
 }
 
 func (f KeyFilter) wantsDestroyed() bool {

@@ -51,7 +51,7 @@ type cause struct {
 	done bool
 }
 
-// findLosses walks all keys once, and returns the causes of each alert.
+// findLosses returns the causes of each alert.
 func findLosses(s *fsm.State, now fsm.Time) map[string]causes {
 	all := map[string]causes{}
 	add := func(l fsm.Loss) {
@@ -65,7 +65,7 @@ func findLosses(s *fsm.State, now fsm.Time) map[string]causes {
 		sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", l.Key, l.Version, int64(l.At)))
 		all[name][binary.BigEndian.Uint64(sum[:])] = cause{l.At, l.Done}
 	}
-	for k := range s.KeyRecords("", "", false, func(fsm.KeyName) bool { return true }) {
+	for k := range s.Walk(fsm.KeyWalk{Among: s.ShortlistLosses(now, keysWithin)}) {
 		for _, l := range s.Schedule().Losses(k, now) {
 			add(l)
 		}

@@ -21,7 +21,7 @@ func macKeysRotating(f Facts) string {
 		return ""
 	}
 	n := 0
-	for k := range f.State.KeyRecords("", "", false, func(fsm.KeyName) bool { return true }) {
+	for k := range f.State.Walk(fsm.KeyWalk{}) {
 		if strings.HasPrefix(k.Algorithm, "hmac-") && rotatesSoonByClass(f, k) &&
 			slices.ContainsFunc(credentials, func(c fsm.Certificate) bool { return mayMAC(f.State, c, k) }) {
 			n++

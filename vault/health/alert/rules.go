@@ -457,7 +457,7 @@ func compromised(f Facts) string {
 		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
 	}
 	n := 0
-	for k := range f.State.KeyRecords("", "", false, func(fsm.KeyName) bool { return true }) {
+	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistEnded(f.Now.Add(-compromiseShown))}) {
 		if slices.ContainsFunc(k.Versions, recent) {
 			n++
 		}

@@ -72,7 +72,7 @@ func kmipList(e *cli.Env) *cobra.Command {
 		Use: "list [FOLDER]", Short: "List KMIP objects with the names and states that their clients see", Args: cobra.MaximumNArgs(1),
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			q := &vaultpb.ListKeysRequest{PageSize: cli.MaxPage, Algorithms: []string{fsm.ObjectAlgorithm}}
+			q := &vaultpb.ListKeysRequest{PageSize: cli.MaxPage, Algorithms: []string{fsm.ObjectAlgorithm}, Kinds: []string{"kmip-object"}}
 			if len(args) > 0 {
 				q.Prefix = strings.TrimSuffix(args[0], "/") + "/"
 			}
