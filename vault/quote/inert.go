@@ -9,6 +9,9 @@ import (
 // tabs and the joiners that some scripts need are kept. Apply it to the finished output, so that no field can be forgotten.
 func Inert(rendered string) string {
 	return strings.Map(func(r rune) rune {
+		if ' ' <= r && r <= '~' { // nearly all of a long listing, for which the tables are slow
+			return r
+		}
 		if r != '\n' && r != '\t' && unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 			return unicode.ReplacementChar
 		}

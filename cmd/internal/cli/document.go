@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -50,15 +49,9 @@ func DocumentOf(v any) (Object, error) {
 	case proto.Message:
 		return Message(v.ProtoReflect()), nil
 	}
-	text, err := Encode(v)
+	tree, err := document.Of(v)
 	if err != nil {
 		return nil, err
-	}
-	dec := json.NewDecoder(bytes.NewReader(text))
-	dec.UseNumber()
-	tree, err := ordered(dec)
-	if err != nil {
-		return nil, fmt.Errorf("encoding JSON: %w", err)
 	}
 	if o, ok := tree.(Object); ok {
 		return o, nil
@@ -66,52 +59,10 @@ func DocumentOf(v any) (Object, error) {
 	return Object{{"value", tree}}, nil
 }
 
-// ordered reads one JSON value and keeps the order of objects.
-func ordered(dec *json.Decoder) (any, error) {
-	token, err := dec.Token()
-	if err != nil {
-		return nil, err
-	}
-	switch token {
-	case json.Delim('{'):
-		o := Object{}
-		for dec.More() {
-			name, err := dec.Token()
-			if err != nil {
-				return nil, err
-			}
-			value, err := ordered(dec)
-			if err != nil {
-				return nil, err
-			}
-			o = append(o, member{name.(string), value})
-		}
-		_, err = dec.Token()
-		return o, err
-	case json.Delim('['):
-		list := []any{}
-		for dec.More() {
-			value, err := ordered(dec)
-			if err != nil {
-				return nil, err
-			}
-			list = append(list, value)
-		}
-		_, err = dec.Token()
-		return list, err
-	}
-	if text, ok := token.(string); ok { // the views of other packages come as JSON, which has no times
-		if at, err := time.Parse(time.RFC3339Nano, text); err == nil && document.Plain(at) == text {
-			return at, nil
-		}
-	}
-	return token, nil
-}
-
 // Message lists every field in the order of its number, set or not.
 func Message(m protoreflect.Message) Object {
-	o := Object{}
 	fields := m.Descriptor().Fields()
+	o := make(Object, 0, fields.Len())
 	for i := range fields.Len() {
 		o = append(o, member{string(fields.Get(i).Name()), fieldValue(m, fields.Get(i))})
 	}

@@ -2,9 +2,6 @@
 package document
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -68,41 +65,6 @@ func (o Object) Set(name string, value any) Object {
 	o = slices.Clone(o)
 	o[slices.IndexFunc(o, func(m Member) bool { return m.Name == name })].Value = value
 	return o
-}
-
-// MarshalJSON keeps the order.
-func (o Object) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, m := range o {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		name, err := Encode(m.Name)
-		if err != nil {
-			return nil, err
-		}
-		value, err := Encode(Plain(m.Value))
-		if err != nil {
-			return nil, err
-		}
-		b.Write(name)
-		b.WriteByte(':')
-		b.Write(value)
-	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
-}
-
-// Encode is JSON without the escapes meant for HTML, which only make texts hard to read.
-func Encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, fmt.Errorf("encoding JSON: %w", err)
-	}
-	return bytes.TrimRight(b.Bytes(), "\n"), nil
 }
 
 // OneLine joins the lines of a text, and makes them safe for a terminal.
