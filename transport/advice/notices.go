@@ -18,9 +18,14 @@ type StatusClient interface {
 	Status(context.Context, *vaultpb.StatusRequest, ...grpc.CallOption) (*vaultpb.StatusReply, error)
 }
 
-// Status returns the status and, apart from its alerts, the notices that the nodes have raised.
+// Status returns the status and, apart from its alerts, the notices that the nodes have raised. It asks for no digests.
 func Status(ctx context.Context, c StatusClient) (*vaultpb.StatusReply, []*vaultpb.Alert, error) {
-	s, err := c.Status(metadata.AppendToOutgoingContext(ctx, alert.NoticesHeader, "1"), &vaultpb.StatusRequest{})
+	return StatusFor(ctx, c, &vaultpb.StatusRequest{SkipDigests: true})
+}
+
+// StatusFor is Status with the caller's request.
+func StatusFor(ctx context.Context, c StatusClient, q *vaultpb.StatusRequest) (*vaultpb.StatusReply, []*vaultpb.Alert, error) {
+	s, err := c.Status(metadata.AppendToOutgoingContext(ctx, alert.NoticesHeader, "1"), q)
 	if err != nil {
 		return nil, nil, err
 	}

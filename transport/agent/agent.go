@@ -91,7 +91,7 @@ type relay struct {
 
 // ready says why no node uses keys.
 func (r relay) ready(ctx context.Context) error {
-	status, err := r.client.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := r.client.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	switch nodes := status.GetNodes(); {
 	case err != nil:
 		return err

@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/internal/progress"
 )
 
 // errPaging: a node answered with the page token it was asked with, which would never end.
@@ -29,6 +31,8 @@ type Query[P any] interface {
 func Pages[P any, Q Query[P], R List](ctx context.Context, list func(context.Context, Q, ...grpc.CallOption) (R, error), query Q, next func(Q, string)) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
 		query := proto.CloneOf(query)
+		meter := progress.Start(ctx, 0, "items read")
+		defer meter.End()
 		for {
 			page, err := list(ctx, query)
 			if !yield(page, err) || err != nil || page.GetNextPageToken() == "" {
@@ -38,9 +42,19 @@ func Pages[P any, Q Query[P], R List](ctx context.Context, list func(context.Con
 				yield(page, errPaging)
 				return
 			}
+			meter.Add(countItems(page))
 			next(query, page.GetNextPageToken())
 		}
 	}
+}
+
+func countItems(page List) int64 {
+	if m, is := page.(proto.Message); is {
+		if items := m.ProtoReflect().Descriptor().Fields().ByName("items"); items != nil && items.IsList() {
+			return int64(m.ProtoReflect().Get(items).List().Len())
+		}
+	}
+	return 0
 }
 
 // listed yields the converted items of all pages, and ends after an error.

@@ -97,7 +97,7 @@ func ceremonyPage(v *visit) error {
 		return err
 	}
 	var view roomView
-	if view.Status, err = v.Status(v.ctx(), &vaultpb.StatusRequest{}); err != nil {
+	if view.Status, err = v.Status(v.ctx(), &vaultpb.StatusRequest{SkipDigests: true}); err != nil {
 		return err
 	}
 	if all := chain.GetRosters(); len(all) > 0 {

@@ -177,6 +177,6 @@ func serving(s *vaultpb.StatusReply) (n int) {
 func (v *visit) halted() bool {
 	ctx, cancel := context.WithTimeout(v.ctx(), glance/5)
 	defer cancel()
-	s, err := v.Status(ctx, &vaultpb.StatusRequest{})
+	s, err := v.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	return err == nil && serving(s) == 0
 }

@@ -122,7 +122,7 @@ func revokeCaller(e *advice.Event) remedy {
 
 // restrictable finds the open event that the form names, if its remedy restricts the caller.
 func (v *visit) restrictable() (event, error) {
-	s, err := v.Status(v.ctx(), &vaultpb.StatusRequest{})
+	s, err := v.Status(v.ctx(), &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return event{}, err
 	}

@@ -9672,7 +9672,9 @@ func (x *DecapsulateReply) GetIndex() uint64 {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leave out the nodes' digests, whose cost grows with the catalog. Nodes before release 0.5 ignore it.
+	SkipDigests   bool `protobuf:"varint,1,opt,name=skip_digests,json=skipDigests,proto3" json:"skip_digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9705,6 +9707,13 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *StatusRequest) GetSkipDigests() bool {
+	if x != nil {
+		return x.SkipDigests
+	}
+	return false
 }
 
 type StatusReply struct {
@@ -30571,8 +30580,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"shared_key\x18\x04 \x01(\fR\tsharedKey\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"\x0f\n" +
-	"\rStatusRequest\"\x83\v\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"2\n" +
+	"\rStatusRequest\x12!\n" +
+	"\fskip_digests\x18\x01 \x01(\bR\vskipDigests\"\x83\v\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +

@@ -25,7 +25,7 @@ func (e *Env) WarnOfBoundary(ctx context.Context, c *client.Client, classes ...s
 		if reply, _ := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: name}); !reply.GetClass().GetHardwareOnly() {
 			continue
 		}
-		status, _ := c.Status(ctx, &vaultpb.StatusRequest{})
+		status, _ := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 		if gaps := advice.BoundaryGaps(status.GetNodes()); gaps != "" {
 			e.Say("warning: class %s is hardware-only, but %s; %s", name, gaps, advice.BoundaryRemedy)
 		}

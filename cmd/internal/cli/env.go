@@ -43,6 +43,7 @@ type Env struct {
 	loud    func()          // ends the quiet that the first Prompt began; nil: there was none
 	Ctx     context.Context // of that command: a prompt or an input ends with it
 	looks   *Look
+	metered *atomic.Bool // the line of a meter is on the terminal
 
 	selected  selection
 	announced *atomic.Bool // whether a destructive command has named its cluster; nil for other commands
@@ -277,6 +278,7 @@ func (e *Env) Stderr() io.Writer { return messages{e.Deps.Stderr} }
 
 // Say writes a message for people.
 func (e *Env) Say(format string, args ...any) {
+	e.eraseMeter()
 	_, _ = fmt.Fprintln(e.Deps.Stderr, quote.Printable(fmt.Sprintf(format, args...))) // stderr is where an error would go
 }
 

@@ -34,6 +34,9 @@ var ownColour = regexp.MustCompile(regexp.QuoteMeta(red) + "|" + regexp.QuoteMet
 
 // WriteExact prints text that a program will read.
 func (e *Env) WriteExact(text string) error {
+	if e.showsMeter() && !isRegularFile(e.Deps.Stdout) { // a pipe may end on the terminal too
+		e.eraseMeter()
+	}
 	if _, err := io.WriteString(e.Deps.Stdout, text); err != nil {
 		return fmt.Errorf("writing to stdout: %w", err)
 	}

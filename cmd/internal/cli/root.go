@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/cmd/internal/process/version"
+	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -48,7 +49,7 @@ func Root(d Deps) *cobra.Command {
 func Run(ctx context.Context, d Deps, args []string) int {
 	root, env := newRoot(d)
 	root.SetArgs(route(root, args))
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(progress.With(ctx, env.display))
 	if env.loud != nil {
 		env.loud()
 	}
@@ -72,7 +73,7 @@ func newRoot(d Deps) (*cobra.Command, *Env) {
 	if d.CompletionTime == 0 {
 		d.CompletionTime = completionTime
 	}
-	env := &Env{Deps: d}
+	env := &Env{Deps: d, metered: new(atomic.Bool)}
 	root := &cobra.Command{
 		Use:   "conclave",
 		Short: "A distributed, replicated key vault cluster",

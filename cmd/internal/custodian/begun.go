@@ -57,7 +57,7 @@ func (f *recoveryFlow) checkEpoch(ctx context.Context) error {
 	if f.Request == nil {
 		return nil
 	}
-	status, err := persist(ctx, f.talk, f.cluster.Status, &vaultpb.StatusRequest{})
+	status, err := persist(ctx, f.talk, f.cluster.Status, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return fmt.Errorf("reading the status: %w", err)
 	}

@@ -62,7 +62,7 @@ func ReadInvitation(path string) (ceremony.Invitation, error) {
 // InvitationOf asks the cluster for what all its invitations say.
 func InvitationOf(ctx context.Context, conn grpc.ClientConnInterface) (v ceremony.Invitation, _ error) {
 	api := vaultpb.NewClusterClient(conn)
-	s, err := api.Status(ctx, &vaultpb.StatusRequest{})
+	s, err := api.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return v, fmt.Errorf("asking for the nodes: %w", err)
 	}

@@ -266,7 +266,7 @@ func (h *Holder) LearnAddresses(ctx context.Context, api vaultpb.ClusterClient, 
 	if at < 0 {
 		return nil
 	}
-	status, err := api.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := api.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}

@@ -188,7 +188,7 @@ func (h *hosting) awaitServing(ctx context.Context) (addresses []string, _ error
 
 // nodes returns the nodes that are ready, and the names of the others.
 func (h *hosting) nodes(ctx context.Context, is func(*vaultpb.NodeStatus) bool) (ready []*vaultpb.NodeStatus, others []string, _ error) {
-	status, err := persist(ctx, h.talk, vaultpb.NewClusterClient(h.Client).Status, &vaultpb.StatusRequest{})
+	status, err := persist(ctx, h.talk, vaultpb.NewClusterClient(h.Client).Status, &vaultpb.StatusRequest{SkipDigests: true})
 	for _, n := range status.GetNodes() {
 		if is(n) {
 			ready = append(ready, n)

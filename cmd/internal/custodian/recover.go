@@ -234,7 +234,7 @@ func (f *recoveryFlow) notRunning(ctx context.Context, nodes []string) ([]string
 	if f.started { // the status is expensive in a large cluster
 		return nil, nil
 	}
-	status, err := persist(ctx, f.talk, f.cluster.Status, &vaultpb.StatusRequest{})
+	status, err := persist(ctx, f.talk, f.cluster.Status, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return nil, fmt.Errorf("reading the status: %w", err)
 	}

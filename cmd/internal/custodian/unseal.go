@@ -331,7 +331,7 @@ func ExplainSilence(ctx context.Context, conn grpc.ClientConnInterface, say Prog
 	}
 	asking, cancel = context.WithTimeout(ctx, 2*silenceTime)
 	defer cancel()
-	s, err := vaultpb.NewClusterClient(conn).Status(asking, &vaultpb.StatusRequest{})
+	s, err := vaultpb.NewClusterClient(conn).Status(asking, &vaultpb.StatusRequest{SkipDigests: true})
 	var down []string
 	for _, n := range s.GetNodes() {
 		if n.GetRole() == "unreachable" {

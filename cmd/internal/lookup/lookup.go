@@ -28,7 +28,7 @@ func OwnNames(ctx context.Context, c *client.Client, names ...string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	status, err := c.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}

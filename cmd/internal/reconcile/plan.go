@@ -78,7 +78,7 @@ func (p *Plan) checkCluster(ctx context.Context) error {
 	if p.want.cluster == "" {
 		return nil
 	}
-	status, err := p.client.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := p.client.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err == nil && status.GetCluster() != p.want.cluster {
 		return badArgument(fmt.Sprintf("the file is for cluster %.80q, but this is cluster %s", p.want.cluster, status.GetCluster()), "")
 	}

@@ -96,6 +96,10 @@ func TestStatusNamesWhoIsSilent(t *testing.T) {
 	if a, b := st.Nodes[0], st.Nodes[1]; a.Digest != b.Digest || a.Digest == "" {
 		t.Errorf("digests %q and %q", a.Digest, b.Digest)
 	}
+	st, err = c.Node("n2").Members.StatusFor(t.Context(), c.Admin, members.StatusQuery{SkipDigests: true})
+	if err != nil || st.Nodes[0].Role != "leader" || st.Nodes[0].Digest != "" || st.Nodes[1].Digest != "" {
+		t.Errorf("without digests: %+v, %v", st.Nodes, err)
+	}
 }
 
 // TestWhatABackupProgramPrinted may be a password, and is for administrators.

@@ -84,7 +84,8 @@ func (k *Keeper) ChangeNode(ctx context.Context, c policy.Principal, id fsm.Requ
 
 // anotherServes refuses to take out the only node that uses keys. The state knows who is drained, and not who is sealed, as a node is after its restart.
 func (k *Keeper) anotherServes(ctx context.Context, ch NodeChange) error {
-	if here := k.local(); ch.Action == NodeUndrain || ch.Stolen || ch.Node != k.plane.Node && here.Lease && !here.Sealed {
+	here := k.local(StatusQuery{SkipDigests: true})
+	if ch.Action == NodeUndrain || ch.Stolen || (ch.Node != k.plane.Node && here.Lease && !here.Sealed) {
 		return nil // without asking all of them, some of which may be lost
 	}
 	nodes, _ := k.ask(ctx, k.plane.State())

@@ -71,7 +71,7 @@ type Keeper struct {
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, device: Device(cfg.Token)}
 	k.device.Software = line(cfg.Version, maxDeviceText)
-	control.Handle(k.plane, kindStatus, func(context.Context, struct{}) (NodeStatus, error) { return k.local(), nil })
+	control.Handle(k.plane, kindStatus, func(_ context.Context, q StatusQuery) (NodeStatus, error) { return k.local(q), nil })
 	control.Handle(k.plane, kindGossip, func(context.Context, struct{}) (string, error) { return cfg.GossipAddr, nil })
 	return k
 }
@@ -81,6 +81,12 @@ const (
 	kindStatus = "status"
 	kindGossip = "gossip"
 )
+
+// StatusQuery says what a status may leave out. Nodes before release 0.5 send the zero value, and ignore the fields.
+type StatusQuery struct {
+	// SkipDigests leaves out the only part whose cost grows with the catalog.
+	SkipDigests bool `cbor:"skip_digests,omitempty"`
+}
 
 // NodeStatus is one node as it sees itself.
 type NodeStatus struct {
@@ -183,6 +189,11 @@ type Status struct {
 
 // Status asks every node. It is there to say why there is no quorum, so it needs none.
 func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error) {
+	return k.StatusFor(ctx, c, StatusQuery{})
+}
+
+// StatusFor is Status without what the query leaves out.
+func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuery) (Status, error) {
 	if err := k.plane.AuthorizeHere(ctx, c, fsm.ReadStatus); err != nil {
 		return Status{}, err
 	}
@@ -206,7 +217,7 @@ func (k *Keeper) Status(ctx context.Context, c policy.Principal) (Status, error)
 		st.Drills = slices.DeleteFunc(s.Ceremonies().Drills(), func(d fsm.Drill) bool { return !d.Overdue(fsm.TimeOf(k.plane.Now())) })
 	}
 	var disowned bool
-	st.Nodes, disowned = k.ask(ctx, s)
+	st.Nodes, disowned = k.askFor(ctx, s, q)
 	for _, n := range st.Nodes {
 		if lease := n.Network.Lease; lease != 0 {
 			st.Lease = min(cmp.Or(st.Lease, lease), lease)
@@ -373,11 +384,15 @@ const unreachable = "unreachable"
 
 // ask asks every member how it is. disowned: some say that this node is no member, and no other one answers it as a member.
 func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disowned bool) {
+	return k.askFor(ctx, s, StatusQuery{SkipDigests: true})
+}
+
+func (k *Keeper) askFor(ctx context.Context, s *fsm.State, q StatusQuery) (all []NodeStatus, disowned bool) {
 	roster, _ := s.Roster()
 	voters := k.plane.Proposer.Voters()
 	var known, stranger atomic.Bool
 	all = control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) NodeStatus {
-		answer, err := control.Ask[NodeStatus](ctx, k.plane, n.ID, kindStatus, struct{}{})
+		answer, err := control.Ask[NodeStatus](ctx, k.plane, n.ID, kindStatus, q)
 		switch {
 		case err != nil:
 			answer = NodeStatus{Role: unreachable, Sealed: true, Error: k.silence(n.ID, err)}
@@ -451,10 +466,13 @@ func (k *Keeper) silence(id fsm.NodeID, err error) string {
 	return why
 }
 
-func (k *Keeper) local() NodeStatus {
+func (k *Keeper) local(q StatusQuery) NodeStatus {
 	k.cfg.Seal.NoticeLoss()
 	s := k.plane.State()
-	digest, index := stateDigest(s)
+	digest, index := "", uint64(0)
+	if !q.SkipDigests {
+		digest, index = stateDigest(s)
+	}
 	var backup *BackupStatus
 	if k.cfg.Backups != nil {
 		backup = k.cfg.Backups()

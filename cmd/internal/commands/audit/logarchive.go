@@ -66,7 +66,7 @@ func (k *keptLog) events(e *cli.Env, list func(cmd *cobra.Command, ask eventList
 		}
 		defer c.Close()
 		return list(cmd, SayingFloor(e, c.ListEvents), func() (uint64, error) {
-			now, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			now, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			return now.GetLogSize(), err
 		})
 	}

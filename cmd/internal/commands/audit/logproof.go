@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -119,6 +120,9 @@ func logExport(e *cli.Env) *cobra.Command {
 				return err
 			}
 			sayFloor(e, reply.GetFloor())
+			if out == cli.StandardStream && cli.IsTerminal(e.Deps.Stdout) { // the events themselves show the progress
+				cmd.SetContext(progress.With(cmd.Context(), nil))
+			}
 			return e.Stream(out, func(w io.Writer) error { return writeExport(cmd, c, reply, w) })
 		})),
 	}
@@ -138,8 +142,12 @@ func writeExport(cmd *cobra.Command, c *client.Client, reply *vaultpb.Checkpoint
 		return err
 	}
 	x, err := proof.NewExporterAt(w, reply.GetNote(), signed.Size, reply.GetCertificates(), floor)
+	meter := progress.Start(cmd.Context(), int64(signed.Size-reply.GetFloor().GetLeaf()), "events")
+	defer meter.End()
 	for err == nil && !x.Done() {
+		from := x.Next()
 		err = exportPage(cmd, c, x)
+		meter.Add(int64(x.Next() - from))
 	}
 	return err
 }

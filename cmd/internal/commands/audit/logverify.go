@@ -131,7 +131,7 @@ func verifyLog(e *cli.Env, ctx context.Context, c *client.Client, allowMissing b
 		return nil, err
 	}
 	sayFloor(e, v.floor)
-	if err := v.run(ctx, progress(e)); err != nil {
+	if err := v.run(ctx, sayLeaves(e)); err != nil {
 		return nil, err
 	}
 	if len(v.copies) == 0 {
@@ -140,8 +140,8 @@ func verifyLog(e *cli.Env, ctx context.Context, c *client.Client, allowMissing b
 	return v.result(), nil
 }
 
-// progress reports on stderr if that is a terminal; a log file or a script is spared.
-func progress(e *cli.Env) func(leaf, of uint64) {
+// sayLeaves reports on stderr if that is a terminal; a log file or a script is spared.
+func sayLeaves(e *cli.Env) func(leaf, of uint64) {
 	f, ok := e.Deps.Stderr.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return func(uint64, uint64) {}

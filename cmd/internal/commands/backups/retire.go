@@ -64,7 +64,7 @@ is interrupted, run it again.`,
 func await(ctx context.Context, env *cli.Env, c *client.Client, reached func(fsm.Step) bool) (*vaultpb.StatusReply, error) {
 	const pause = 500 * time.Millisecond
 	for told := ""; ; {
-		s, err := c.Status(ctx, &vaultpb.StatusRequest{})
+		s, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 		switch {
 		case err != nil:
 			return nil, err

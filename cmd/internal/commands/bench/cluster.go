@@ -190,7 +190,7 @@ func (m *measurement) connect(ctx context.Context) error {
 		return err
 	}
 	defer first.Close()
-	status, err := first.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := first.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}

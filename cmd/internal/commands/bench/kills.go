@@ -94,7 +94,7 @@ func settledLeader(ctx context.Context, cfg client.Config) (string, error) {
 	}
 	defer func() { _ = c.Close() }()
 	for {
-		status, err := c.Status(ctx, &vaultpb.StatusRequest{})
+		status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 		nodes := status.GetNodes()
 		leader := slices.IndexFunc(nodes, func(n *vaultpb.NodeStatus) bool { return n.GetId() == status.GetLeader() })
 		unready := func(n *vaultpb.NodeStatus) bool { return !n.GetLease() || n.GetSealed() || n.GetRestartTrouble() != "" }

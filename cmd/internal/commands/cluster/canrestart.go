@@ -24,7 +24,7 @@ conclave help upgrade.
 
 Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no node answers, 7 a node would stay sealed.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
 				return err
 			}
@@ -65,7 +65,7 @@ func withFitness(ctx context.Context, e *cli.Env, s *vaultpb.StatusReply) *vault
 	defer func() { _ = c.Close() }() // nothing was written
 	ctx, cancel := context.WithTimeout(ctx, detourTime)
 	defer cancel()
-	if fuller, err := c.Status(ctx, &vaultpb.StatusRequest{}); err == nil && fuller.GetCluster() == s.GetCluster() {
+	if fuller, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true}); err == nil && fuller.GetCluster() == s.GetCluster() {
 		return fuller
 	}
 	return s

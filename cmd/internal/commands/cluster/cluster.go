@@ -27,7 +27,8 @@ func statusCommand(e *cli.Env) *cobra.Command {
 		Use: "status", Short: "Show the cluster and its nodes", Args: cobra.NoArgs,
 		Long: "Show the cluster and its nodes, with warnings.\n\n" + cli.StatusCommands,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, raised, err := advice.Status(cmd.Context(), c)
+			showsDigests := e.Structured() || e.Look().Wide
+			reply, raised, err := advice.StatusFor(cmd.Context(), c, &vaultpb.StatusRequest{SkipDigests: !showsDigests})
 			if err != nil {
 				return err
 			}
@@ -115,7 +116,8 @@ func nodeList(e *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			now, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{}) // which asks the nodes; the list only knows what was ordered of them
+			// Status asks the nodes. The list only knows what was ordered of them.
+			now, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
 				return err
 			}
@@ -264,7 +266,8 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 	c := cli.NameArg(e, cli.NodeNames, o.use, o.short, func(cmd *cobra.Command, c *client.Client, name string) error {
 		if o.ask != "" {
 			question := fmt.Sprintf(o.ask, name)
-			if s, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{}); err == nil { // if not, the order itself says more
+			// If Status fails, the command's own error says more.
+			if s, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true}); err == nil {
 				question += waitsFor(s.GetNodes(), name)
 			}
 			if req.GetStolen() && !req.GetKeepTokens() {
@@ -331,7 +334,7 @@ func waitsFor(nodes []*vaultpb.NodeStatus, name string) string {
 
 // tellLack says what a cluster may lack since a node left.
 func tellLack(ctx context.Context, e *cli.Env, c *client.Client) {
-	s, err := c.Status(ctx, &vaultpb.StatusRequest{})
+	s, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil || s.GetDev() {
 		return
 	}

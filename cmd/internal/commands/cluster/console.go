@@ -90,6 +90,6 @@ func whoLooks(ctx context.Context, c *client.Client) (string, error) {
 	if kind.Of(err) != kind.Unavailable && kind.Of(err) != kind.Deadline {
 		return self.GetWho(), err
 	}
-	_, err = c.Status(ctx, &vaultpb.StatusRequest{})
+	_, err = c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	return console.You, err
 }

@@ -23,7 +23,7 @@ func levelShow(e *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Show the current feature level and the highest that each node supports", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
 				return err
 			}
@@ -62,7 +62,7 @@ Every node must respond and support the level. This cannot be undone: an older r
 				req.Level = uint32(level)
 				return e.Show(c.RaiseFeatureLevel(cmd.Context(), req))
 			}
-			status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+			status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
 				return err
 			}

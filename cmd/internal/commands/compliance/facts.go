@@ -124,7 +124,7 @@ func (f *facts) catalog(ctx context.Context, c *client.Client) (err error) {
 	for range tries {
 		keys, keysErr := all(ctx, c.ListKeys, &vaultpb.ListKeysRequest{PageSize: pageSize}, next)
 		gone, goneErr := all(ctx, c.ListKeys, &vaultpb.ListKeysRequest{PageSize: pageSize, States: []string{fsm.StateDestroyed.String(), fsm.StateDestroyedCompromised.String()}}, next)
-		if f.status, err = c.Status(ctx, &vaultpb.StatusRequest{}); err != nil {
+		if f.status, err = c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true}); err != nil {
 			return err
 		}
 		living := map[string]bool{}

@@ -73,7 +73,7 @@ func (f *forming) form(ctx context.Context) error {
 
 // raise takes a cluster that an older release made to the newest feature level. All its nodes run this program.
 func (f *forming) raise(ctx context.Context) error {
-	status, err := f.admin.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := f.admin.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (d *dev) unsealAll(ctx context.Context, c *client.Client, again bool) error
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return until(ctx, func(ctx context.Context) error {
-		s, err := c.Status(ctx, &vaultpb.StatusRequest{})
+		s, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 		if err != nil {
 			return err
 		}

@@ -267,7 +267,7 @@ func (r *rehearsal) nodesAre(ctx context.Context, sealed bool) error {
 	ctx, cancel := context.WithTimeout(ctx, formTime)
 	defer cancel()
 	return until(ctx, func(ctx context.Context) error {
-		s, err := r.admin.Status(ctx, &vaultpb.StatusRequest{})
+		s, err := r.admin.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 		if err == nil && (s.GetLeader() == "" || slices.ContainsFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetRole() == "unreachable" || n.GetSealed() != sealed })) {
 			err = fmt.Errorf("not all nodes answer with sealed=%t", sealed)
 		}

@@ -73,7 +73,7 @@ func (c *checkup) status(ctx context.Context, addresses []string, patience time.
 		return nil, err
 	}
 	defer api.Close()
-	return api.Status(ctx, &vaultpb.StatusRequest{})
+	return api.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 }
 
 // overview is the cluster as one node sees it.

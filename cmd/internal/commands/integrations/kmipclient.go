@@ -98,7 +98,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
-	cluster, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{})
+	cluster, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func showTang(ctx context.Context, e *cli.Env, c *client.Client, name string) er
 	if m.Thumbprint, err = tangThumbprint(ctx, c, name+fsm.TangSigner); err != nil {
 		return err
 	}
-	status, err := c.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}

@@ -173,7 +173,7 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 		return err
 	}
 	if len(reply.GetWarnings()) == 0 && hsm.MayBePadded(hsm.Algorithm(reply.GetAlgorithm())) {
-		status, _ := c.Status(cmd.Context(), &vaultpb.StatusRequest{}) // a warning must not fail a finished export
+		status, _ := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true}) // a warning must not fail a finished export
 		if mayPad(status, reply) {
 			e.Say("warning: node %s does not remove SoftHSM's padding: if SoftHSM has ever wrapped the key, a strict DER "+
 				"parser may refuse it; upgrade the nodes, and export again", reply.GetNode())

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -147,7 +148,7 @@ func refused(err error) bool { return kind.Of(err) == kind.Denied }
 
 // readCaller asks what the caller may see, since lists leave out the rest without a word.
 func (s *survey) readCaller(ctx context.Context) error {
-	status, err := s.client.Status(ctx, &vaultpb.StatusRequest{})
+	status, err := s.client.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}
@@ -239,7 +240,7 @@ func (s *survey) readUses(ctx context.Context) error {
 		return nil
 	}
 	s.UsesSince = new(s.At.Add(-s.since))
-	bounded, cancel := context.WithTimeout(ctx, s.patience)
+	bounded, cancel := context.WithTimeout(progress.With(ctx, nil), s.patience)
 	defer cancel()
 	gaps, sums := len(s.NotSeen), 0
 	for page, err := range client.Pages(bounded, s.client.ReplayUses, &vaultpb.ReplayUsesRequest{Since: timestamppb.New(*s.UsesSince)}, func(q *vaultpb.ReplayUsesRequest, t string) { q.PageToken = t }) {
@@ -307,6 +308,7 @@ func (s *survey) eachPage(ctx context.Context, do func([]*vaultpb.Key) error) er
 }
 
 func (s *survey) eachPageOf(ctx context.Context, prefix string, do func([]*vaultpb.Key) error) error {
+	ctx = progress.With(ctx, nil) // the report counts the keys as it handles them
 	query := proto.CloneOf(&s.keys)
 	query.Prefix, query.PageSize = prefix, pageSize
 	for page, err := range client.Pages(ctx, s.client.ListKeys, query, func(q *vaultpb.ListKeysRequest, t string) { q.PageToken = t }) {
