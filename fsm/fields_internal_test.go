@@ -117,7 +117,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 	compared := "nodes certificates foreign keys tombstones tainted classes grants groups factors SealedAt Epoch Hold Lockdowns"
 	// No decryption under a grace reads these, or they follow from the others, or no restriction changes them. Such keys have no usage limits and need no approvals.
 	others := `applied now cluster lastBarrier restriction leftAvailable drained wrapped tree tokens identities byName names barriers requests perClass lostTaints schedule uses worn ledger
-		heldDestructions sampled
+		heldDestructions sampled marks holding
 		grantChanges access changeRequests issuers issued issuedEnds issuedCounts people graces held former rosters master ceremonies form parts digestOnce copying digest
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
 		Kept Approvals Moved ErasedAt HeldForgotten Floor Lease
