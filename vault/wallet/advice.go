@@ -67,6 +67,8 @@ func (j job) advice(refusal control.WalletRefusal, err error) string {
 	switch {
 	case refusal.SignedWithdrawal != "" && refusal.Class != fsm.RefusedLater:
 		return suggest.Command("conclave wallet history %s -o wide", j.use.Name) + "   (shows the earlier transaction; look for it on the chain)"
+	case errors.Is(err, errRebuild):
+		return rebuild
 	case refusal.Class != fsm.RefusedLater, refusal.SignedWithdrawal != "", !isRefusal,
 		j.state.Wallets().Of(j.use.Name).Account.Chain.Replaces():
 		return ""

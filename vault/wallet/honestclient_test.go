@@ -107,6 +107,9 @@ func (c *honestClient) run() {
 			c.restore(backup)
 		}
 		c.operate()
+		if c.lagging = nil; c.oneIn(2) { // this step's deliveries pass the node's check together, and meet in the state machine
+			c.lagging = c.state()
+		}
 		for _, o := range orders {
 			if o.redeliveries > 0 && c.oneIn(4) && (o.firstSigned.IsZero() || c.now.Before(o.firstSigned.Add(redeliveries))) {
 				o.redeliveries, queue = o.redeliveries-1, append(queue, &delivery{order: o})

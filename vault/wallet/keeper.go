@@ -18,6 +18,7 @@ import (
 // Keeper serves the wallets of one node.
 type Keeper struct {
 	plane *control.Plane
+	log   replicatedLog
 	guard *guard.Guard
 
 	mu       sync.Mutex
@@ -25,6 +26,13 @@ type Keeper struct {
 
 	backup    atomic.Uint64 // index of the latest backup of this node's that the state knows of, as far as wallets need it
 	reporting atomic.Bool
+}
+
+// replicatedLog is the part of the plane by which Sign decides. A simulation implements it in virtual time, so that days can pass.
+type replicatedLog interface {
+	State() *fsm.State
+	Current(context.Context) (*fsm.State, error)
+	WriteRepeatable(context.Context, policy.Principal, fsm.Command) (fsm.Result, error)
 }
 
 // cachedAccount is valid for one revision of a wallet's rules, which declare the range of addresses.
@@ -35,7 +43,7 @@ type cachedAccount struct {
 
 // New makes a keeper.
 func New(plane *control.Plane, g *guard.Guard) *Keeper {
-	return &Keeper{plane: plane, guard: g, accounts: map[fsm.KeyName]cachedAccount{}}
+	return &Keeper{plane: plane, log: plane, guard: g, accounts: map[fsm.KeyName]cachedAccount{}}
 }
 
 // Wallet is a wallet as one state has it.
@@ -144,7 +152,7 @@ func (k *Keeper) account(w Wallet) (account, error) {
 
 // present is the leader's state at the present time. The log's time stands still while the cluster is idle, and windows do not.
 func (k *Keeper) present(ctx context.Context) (*fsm.State, error) {
-	s, err := k.plane.Current(ctx)
+	s, err := k.log.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

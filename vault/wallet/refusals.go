@@ -21,7 +21,7 @@ func (k *Keeper) refused(ctx context.Context, j job, r Request, why error) error
 	k.guard.RecordRefusal(ctx, j.use, why)
 	if count, counts := j.towardsStop(r, refusal); counts {
 		// Without this entry the caller learns nothing, or they could probe the rules at no cost while writes fail.
-		if _, err := k.plane.WriteRepeatable(ctx, j.use.Caller, count); err != nil {
+		if _, err := k.log.WriteRepeatable(ctx, j.use.Caller, count); err != nil {
 			return fmt.Errorf("recording the wallet's decision: %w", err)
 		}
 	}
@@ -54,10 +54,18 @@ func (j job) towardsStop(r Request, refusal *control.Refused) (_ fsm.CountRefusa
 	return count, j.state.Wallets().Counts(count)
 }
 
-// intentHash is equal for requests that differ only in their block, nonce, inputs or fee.
+// intentHash is equal for requests that differ only in their block, nonce, inputs or fee. On a chain without replacements, a withdrawal
+// id names one attempt, so it is left out too.
 func (j job) intentHash(r Request) [32]byte {
+	transfer := j.Command.Transfer
+	if !j.account.family.Replaces() {
+		r.Withdrawal, transfer.Withdrawal, transfer.Payments = "", "", slices.Clone(transfer.Payments)
+		for i := range transfer.Payments {
+			transfer.Payments[i].Withdrawal = ""
+		}
+	}
 	if j.decoded() && len(r.TypedData) == 0 { // the transfer of a typed message has its digest, which covers the nonce
-		return j.Command.Transfer.Hash()
+		return transfer.Hash()
 	}
 	intent := j.account.Intent(r)
 	if intent == nil {

@@ -69,6 +69,26 @@ func TestRebuiltTransactionsAreRecognised(t *testing.T) {
 	}
 }
 
+func TestRebuiltAttemptsWithTheirOwnIDsCountOnce(t *testing.T) {
+	for _, family := range []fsm.Family{fsm.Tron, fsm.Solana} {
+		t.Run(string(family), func(t *testing.T) {
+			c := vaulttest.StartAtLevel(t, 3)
+			h := newHotWallet(t, c, family, func(r *fsm.WalletRules) {
+				r.StopAfterRefusals, r.Chains[0].Limits[0].PerTransaction = 3, "1"
+			})
+			n := c.Node("n1")
+			for i, d := range []draft{{coins: 2}, {coins: 1, unsupported: true}, {coins: 3}} {
+				for attempt := range 3 {
+					_, err := n.Wallets.Sign(t.Context(), c.Admin, h.request(rebuilt(d, attempt), fmt.Sprintf("w-%d.%d", i, attempt)))
+					if stopped := n.Replica.State().Wallets().Of("hot").Stopped; classOf(err) != fsm.RefusedNever || stopped != (i == 2) {
+						t.Fatalf("after attempt %d of withdrawal %d, stopped is %t: %v", attempt, i, stopped, err)
+					}
+				}
+			}
+		})
+	}
+}
+
 func TestApproversAreWarnedOfAUsedNonce(t *testing.T) {
 	s := newSimulation(t, fsm.Ethereum)
 	n := s.cluster.Node("n1")

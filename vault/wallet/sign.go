@@ -118,7 +118,7 @@ func bySender(s *fsm.State, c policy.Principal, action fsm.Action, r Request) (f
 // admit returns a job that is worth signing. Only a plain yes is taken from this node's own state, which may be behind: the state machine
 // decides again in any case. Refusals come from the leader's state, and stay out of the Raft log.
 func (k *Keeper) admit(ctx context.Context, c policy.Principal, r Request) (job, error) {
-	j, err := k.prepare(k.plane.State(), c, fsm.OpSignTransfer, r)
+	j, err := k.prepare(k.log.State(), c, fsm.OpSignTransfer, r)
 	if err == nil && j.assessment.Result.Code == fsm.CodeOK && j.assessment.Approval == "" {
 		return j, nil
 	}
@@ -186,7 +186,7 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 		if j.assessment.Approval != "" {
 			j.state.Wallets().Warn(&j.Command, j.Warnings)
 		}
-		_, err = k.plane.WriteRepeatable(ctx, j.use.Caller, j.Command.Command(j.use.Op))
+		_, err = k.log.WriteRepeatable(ctx, j.use.Caller, j.Command.Command(j.use.Op))
 		return err
 	})
 	if err != nil {

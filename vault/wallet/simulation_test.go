@@ -1,6 +1,7 @@
 package wallet_test
 
 import (
+	"context"
 	"crypto"
 	"slices"
 	"testing"
@@ -22,7 +23,9 @@ type simulation struct {
 	approver    policy.Principal
 	approverKey crypto.PrivateKey
 
+	keeper  *wallet.Keeper
 	machine *fsm.Machine
+	lagging *fsm.State // what the signing node has applied; nil: everything
 	now     fsm.Time
 	events  []fsm.Event
 }
@@ -44,6 +47,7 @@ func (s *simulation) started() *simulation {
 	state := s.cluster.Node("n1").Replica.State()
 	next := *s
 	next.machine, next.now = fsm.Continue(state), state.Time().Add(time.Hour)
+	next.keeper = s.cluster.Node("n1").Wallets.On(&next)
 	return &next
 }
 
@@ -62,9 +66,23 @@ func (s *simulation) commit(by policy.Principal, command fsm.Command) fsm.Result
 	return result
 }
 
+// State is that of the node which signs.
+func (s *simulation) State() *fsm.State {
+	if s.lagging != nil {
+		return s.lagging
+	}
+	return s.state()
+}
+
+func (s *simulation) Current(context.Context) (*fsm.State, error) { return s.state(), nil }
+
+func (s *simulation) WriteRepeatable(_ context.Context, by policy.Principal, command fsm.Command) (fsm.Result, error) {
+	result := s.commit(by, command)
+	return result, control.Refusal(result)
+}
+
 func (s *simulation) sign(r wallet.Request) (wallet.Signed, error) {
-	commit := func(command fsm.Command) fsm.Result { return s.commit(s.cluster.Admin, command) }
-	return s.cluster.Node("n1").Wallets.SignIn(s.t.Context(), s.state(), commit, s.cluster.Admin, r)
+	return s.keeper.Sign(s.t.Context(), s.cluster.Admin, r)
 }
 
 func (s *simulation) waits(request string) bool {
