@@ -115,13 +115,17 @@ func actionPage(p *page) {
 	}
 }
 
+// alertPage keeps the column "raised when", which is written in the page because it links to other pages.
 func alertPage(p *page) {
+	_, tables, _ := strings.Cut(p.read("../../docs/reference/alert-conditions.md"), manualtest.Generated)
 	for _, severity := range []string{alert.Critical, alert.Warning, alert.Notice} {
 		p.heading("Severity: " + severity)
-		p.table("name", "why it matters", "next step")
+		p.table("name", "raised when", "why it matters", "next step")
 		for _, r := range alert.Rules {
 			if r.Severity == severity {
-				p.row(code(r.Name), r.Why, code(r.Next))
+				_, row, _ := strings.Cut(tables, "\n| "+code(r.Name)+" | ")
+				when, _, _ := strings.Cut(row, " | ")
+				p.row(code(r.Name), when, r.Why, code(r.Next))
 			}
 		}
 	}

@@ -246,15 +246,15 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// The generated end of the page has each rule's severity and next step. When the rule is raised is written by hand.
+// The generated end of the page has each rule's severity and next step. Its column "raised when" is written by hand.
 func TestTheManualHasEveryRule(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/alert-conditions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	written, _, _ := strings.Cut(string(page), "<!-- The rest is generated")
 	for _, r := range alert.Rules {
-		if !strings.Contains(written, "| `"+r.Name+"` | ") {
+		_, row, _ := strings.Cut(string(page), "\n| `"+r.Name+"` | ")
+		if when, _, _ := strings.Cut(row, " | "); when == "" {
 			t.Errorf("the page does not say when %s is raised", r.Name)
 		}
 	}
