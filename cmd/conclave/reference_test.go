@@ -105,8 +105,8 @@ func actionPage(p *page) {
 		if d.Has(fsm.Restricts) {
 			notes = append(notes, "restriction")
 		}
-		if !d.Has(fsm.NeedsMaster) {
-			notes = append(notes, "works sealed")
+		if d.Has(fsm.NeedsMaster) {
+			notes = append(notes, "unsealed")
 		}
 		if d.Approval != "" {
 			notes = append(notes, "approval "+code(d.Approval))

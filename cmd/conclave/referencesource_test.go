@@ -151,6 +151,6 @@ func apiPage(p *page) {
 		for _, r := range route.FindAllStringSubmatch(d[4], -1) {
 			routes = append(routes, code(strings.ToUpper(r[1])+" "+strings.ReplaceAll(r[2], "=**", "")))
 		}
-		p.row(code(rpc), strings.Join(routes, ", "), comment)
+		p.row(code(rpc), strings.Join(routes, ", "), strings.TrimPrefix(comment, rpc+" "))
 	}
 }
