@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"unicode"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
@@ -52,10 +53,15 @@ func download[T any](v *visit, name, command string, columns []sheet.Column[T], 
 			break
 		}
 	}
+	var mark string
+	if bytes.ContainsFunc(file.Bytes(), func(r rune) bool { return r > unicode.MaxASCII }) {
+		mark = "\uFEFF" // without a byte order mark, Excel reads UTF-8 in the system's code page
+	}
 	today := plain.Day(time.Now())
 	v.w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	v.w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="conclave-%s-%s%s.csv"`, name, today, suffix))
-	v.w.Header().Set("Content-Length", text(file.Len()))
+	v.w.Header().Set("Content-Length", text(len(mark)+file.Len()))
+	_, _ = fmt.Fprint(v.w, mark)
 	_, _ = file.WriteTo(v.w) // the browser notices a short file by its length
 	return nil
 }

@@ -120,6 +120,10 @@ func TestDownloadsFollowTheFilterAndStayText(t *testing.T) {
 	if got := v.get("keys.csv").column("name"); len(got) != 3 {
 		t.Errorf("three pages have %q", got)
 	}
+	c.Propose(fsm.UpdateKey{Name: filled(1), Description: new("Zoë")})
+	if v.get("keys.csv").says("Zoë"); !strings.HasPrefix(v.body, "\uFEFFname,") {
+		t.Errorf("a file that is not ASCII begins with %.8q", v.body)
+	}
 	node.lie = func(reply any) {
 		if r, is := reply.(*vaultpb.ListKeysReply); is {
 			r.NextPageToken = "broken"

@@ -1,6 +1,7 @@
 package sheet
 
 import (
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -21,25 +22,25 @@ var Events = []Column[*vaultpb.Event]{
 	{"action", (*vaultpb.Event).GetAction},
 	{"subject", (*vaultpb.Event).GetSubject},
 	{"version", number((*vaultpb.Event).GetVersion)},
-	{"from", (*vaultpb.Event).GetFrom},
-	{"to", (*vaultpb.Event).GetTo},
-	{"reason", (*vaultpb.Event).GetReason},
-	{"detail", (*vaultpb.Event).GetDetail},
+	{"from", text((*vaultpb.Event).GetFrom)},
+	{"to", text((*vaultpb.Event).GetTo)},
+	{"reason", text((*vaultpb.Event).GetReason)},
+	{"detail", text((*vaultpb.Event).GetDetail)},
 	{"request_id", (*vaultpb.Event).GetRequestId},
 }
 
 // Uses has the columns of the usage logs, named like the fields of their JSON.
 var Uses = []Column[*vaultpb.Use]{
-	{"node", (*vaultpb.Use).GetNode},
+	{"node", text((*vaultpb.Use).GetNode)},
 	{"sequence", number((*vaultpb.Use).GetSequence)},
 	{"time", instant((*vaultpb.Use).GetTime)},
-	{"key", (*vaultpb.Use).GetKey},
+	{"key", text((*vaultpb.Use).GetKey)},
 	{"version", number((*vaultpb.Use).GetVersion)},
 	{"action", (*vaultpb.Use).GetAction},
 	{"principal", (*vaultpb.Use).GetPrincipal},
 	{"outcome", (*vaultpb.Use).GetOutcome},
-	{"reason", (*vaultpb.Use).GetReason},
-	{"request_id", (*vaultpb.Use).GetRequestId},
+	{"reason", text((*vaultpb.Use).GetReason)},
+	{"request_id", text((*vaultpb.Use).GetRequestId)},
 	{"count", number((*vaultpb.Use).GetCount)},
 	{"missing", number((*vaultpb.Use).GetMissing)},
 	{"address", (*vaultpb.Use).GetAddress},
@@ -48,13 +49,13 @@ var Uses = []Column[*vaultpb.Use]{
 
 // Keys has what the catalog knows about a key. A column that the inventory report also has is named as it is there.
 var Keys = []Column[*vaultpb.Key]{
-	{"name", (*vaultpb.Key).GetName},
+	{"name", text((*vaultpb.Key).GetName)},
 	{"id", (*vaultpb.Key).GetId},
 	{"algorithm", (*vaultpb.Key).GetAlgorithm},
 	{"kind", advice.KindName},
-	{"class", (*vaultpb.Key).GetClass},
+	{"class", text((*vaultpb.Key).GetClass)},
 	{"state", (*vaultpb.Key).GetState},
-	{"owner", func(k *vaultpb.Key) string { return string(fsm.ShortName(k.GetOwner())) }},
+	{"owner", text(func(k *vaultpb.Key) string { return string(fsm.ShortName(k.GetOwner())) })},
 	{"primary_version", number((*vaultpb.Key).GetPrimaryVersion)},
 	{"created", instant((*vaultpb.Key).GetCreatedAt)},
 	{"last_used", instant(advice.LastUse)},
@@ -71,8 +72,8 @@ var Keys = []Column[*vaultpb.Key]{
 		return ""
 	}},
 	{"exportable", (*vaultpb.Key).GetExportable},
-	{"description", (*vaultpb.Key).GetDescription},
-	{"purpose", (*vaultpb.Key).GetPurpose},
+	{"description", text((*vaultpb.Key).GetDescription)},
+	{"purpose", text((*vaultpb.Key).GetPurpose)},
 	{"labels", func(k *vaultpb.Key) string {
 		var pairs []string
 		for _, l := range k.GetLabels() {
@@ -80,6 +81,27 @@ var Keys = []Column[*vaultpb.Key]{
 		}
 		return strings.Join(pairs, ", ")
 	}},
+}
+
+// valueLike matches what a spreadsheet would convert to a number, a date, a time or a truth value: 007, 1e5, 2026/01, mar-1, true.
+// Spreadsheets differ by locale, so it matches a little more than any one of them converts.
+var valueLike = func() *regexp.Regexp {
+	const (
+		months = `jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|(nov|dec)(ember)?`
+		filler = `[\s\p{Z}\p{Sc}.,:/%()+-]|` + months
+	)
+	return regexp.MustCompile(`(?i)^(\s*(true|false)\s*|(` + filler + `)*\p{Nd}(\p{Nd}|[et][+-]?\d|[ap]m|` + filler + `)*)$`)
+}()
+
+// text is for a cell that users choose. It marks the cell as text where a spreadsheet would lose its spelling.
+func text[T any](of func(T) string) func(T) string {
+	return func(row T) string {
+		cell := of(row)
+		if valueLike.MatchString(cell) {
+			return "'" + cell
+		}
+		return cell
+	}
 }
 
 func number[T any, N uint32 | uint64](of func(T) N) func(T) string {
