@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"time"
 
@@ -32,7 +33,6 @@ type request struct {
 	Notation string       // of the bytes, RFC 8949 §8
 	Key      string       // that it is about; empty: none
 	KeyNow   *vaultpb.Key // that key as the node shows it; nil: there is none, or the viewer may not see it
-	Again    string       // the page on which it is repeated; empty: none
 	Yours    bool         // the visitor has asked
 	Decides  bool         // the viewer can approve it
 
@@ -47,6 +47,18 @@ func (r request) Creates() bool {
 	return r.Yours && r.GetState() == "approved" && creationOf(r.Brief.Command) != nil
 }
 
+// Rotates reports whether the viewer can execute the request here by rotating its key, as the key's form would.
+func (r request) Rotates() bool {
+	c, rotates := r.Brief.Command.(fsm.RotateKey)
+	fromForm := fsm.RotateKey{Name: c.Name, ID: c.ID, Version: c.Version}
+	return r.Yours && r.GetState() == "approved" && rotates && reflect.DeepEqual(c, fromForm)
+}
+
+// Executable reports whether the page has a button that executes the request.
+func (r request) Executable() bool {
+	return r.GetState() == "approved" && (r.Creates() || r.Rotates() || !r.GetRepeat())
+}
+
 func (v *visit) requestOf(shown *vaultpb.ChangeRequest) (request, error) {
 	b, err := approval.Read(shown, time.Now())
 	if err != nil {
@@ -58,9 +70,6 @@ func (v *visit) requestOf(shown *vaultpb.ChangeRequest) (request, error) {
 	r.Yours = string(fsm.WhoOf(fsm.Actor(signed.Requester))) == v.session.Who
 	r.Decides = r.GetState() == "waiting" && slices.ContainsFunc(r.GetQuorums(), func(q *vaultpb.Quorum) bool { return slices.Contains(q.GetCan(), v.session.Who) })
 	r.Key = string(fsm.KeyOf(command))
-	if _, rotates := command.(fsm.RotateKey); rotates {
-		r.Again = to("change", "name", r.Key, "do", "rotate")
-	}
 	return r, nil
 }
 
@@ -173,6 +182,13 @@ func decide(v *visit) error {
 	switch do := v.get("do"); {
 	case do == "execute" && r.Creates():
 		return v.createKey(creationOf(r.Brief.Command), v.showRequest)
+	case do == "execute" && r.Rotates():
+		reply, err := v.RotateKey(v.ctx(), &vaultpb.RotateKeyRequest{RequestId: newRequestID(), Name: r.Key})
+		if err != nil {
+			return v.unfinished(err, r.Key, v.showRequest)
+		}
+		k := reply.GetKey()
+		return v.confirmKey(k, changeNamed("rotate").done(k, k, 0))
 	case do == "execute":
 		_, err = v.ExecuteRequest(v.ctx(), &vaultpb.ExecuteRequestRequest{RequestId: newRequestID(), Id: r.GetId()})
 	case do == "withdraw" && r.Yours:

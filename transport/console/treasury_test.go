@@ -28,6 +28,8 @@ import (
 const supplier, stranger, usdc = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", "0x6666666666666666666666666666666666666666",
 	"0x2222222222222222222222222222222222222222"
 
+const disperse = "0x7777777777777777777777777777777777777777"
+
 // treasury has a wallet whose approver is tara. She has no grant.
 type treasury struct {
 	*transporttest.Cluster
@@ -45,7 +47,7 @@ func newTreasury(t *testing.T, c *transporttest.Cluster) *treasury {
 		Period: durationpb.New(24 * time.Hour), Approvers: &vaultpb.WalletApprovers{Group: "money", Count: 1}, Rescue: supplier,
 		Chains: []*vaultpb.ChainRules{{
 			ChainId: 1, Fees: &vaultpb.FeeRules{PerTransaction: "0.02", PerPeriod: "1"},
-			Tokens: []*vaultpb.WalletToken{{Symbol: "USDC", Contract: usdc, Decimals: 6}},
+			Tokens: []*vaultpb.WalletToken{{Symbol: "USDC", Contract: usdc, Decimals: 6}}, Batches: []string{disperse},
 			Limits: []*vaultpb.WalletLimit{{Asset: "USDC", To: []string{"any"}, PerPeriod: "2000000", ApprovalAfter: "600000"}},
 		}},
 	}}))
@@ -76,6 +78,25 @@ func (w *treasury) approve(id string) {
 }
 
 func second[T any](_ T, err error) error { return err } // any: the reply of any call
+
+func TestABatchFoldsItsSmallerPayments(t *testing.T) {
+	const n = 40
+	w := newTreasury(t, transporttest.Start(t, "n1"))
+	recipients, amounts := fmt.Sprintf("%064x", n), fmt.Sprintf("%064x", n)
+	for i := 1; i <= n; i++ {
+		recipients += fmt.Sprintf("%024d%s", 0, strings.Repeat(fmt.Sprintf("a%03d", i), 10))
+		amounts += fmt.Sprintf("%064x", int64(i)*1e9)
+	}
+	disperseToken := fmt.Sprintf("0xc73a2d60%024d%s%064x%064x%s%s", 0, usdc[2:], 3*32, (4+n)*32, recipients, amounts)
+	id := w.waits(second(w.admin.SignTransaction(t.Context(), &vaultpb.SignTransactionRequest{
+		Name: "hot", Transaction: fmt.Sprintf(`{"chainId":1,"nonce":1,"gas":900000,"gasPrice":1,"to":%q,"data":%q}`, disperse, disperseToken),
+	})))
+	v := loggedIn(t, w.Cluster, w.tara).get("request?id="+id).says("Pay 820,000 USDC", "40 of 40 addresses", "(37, none larger)")
+	shown, folded, _ := strings.Cut(v.body, "<summary>Other payments")
+	if !strings.Contains(shown, "40,000 USDC") || strings.Count(shown, "<dt>Pays") != 3 || strings.Count(folded, "<dt>Pays") != n-3 {
+		t.Errorf("the page does not show the three largest payments and fold the others:\n%s", v.body)
+	}
+}
 
 func TestATransferLeadsWithItsAct(t *testing.T) {
 	w := newTreasury(t, transporttest.Start(t, "n1"))
