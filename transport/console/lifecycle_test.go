@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pquerna/otp/totp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -61,12 +63,16 @@ func TestSettingsAreChanged(t *testing.T) {
 	class.Name, class.BuiltIn, class.UsageLog = "audited", false, "durable"
 	must(admin.CreateClass(t.Context(), &vaultpb.CreateClassRequest{Class: class}))
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Change rotation")
-	for _, days := range []string{"soon", "-1", "0", "NaN", "1e300"} {
+	for _, days := range []string{"soon", "-1", "0", "NaN", "1e300", "0.001", "40000"} {
 		v.submit("days", days).says("is not a rotation period")
 	}
 	stale := v.form("days", "7")
 	v.submit("days", "1.5").says("Changed the rotation of k from no schedule to every 36 hours.")
 	v.send(http.MethodPost, "setting", stale).says("has changed since you looked").submit("days", "").says("to no schedule.")
+	old := warrant.NewRequestID(time.Now().Add(-time.Hour))
+	v.follow("Change rotation").submit("id", old, "days", "9d").says("open for too long").submit("days", "9d").says("to every 9 days.")
+	v.get("create").submit("name", "aes", "algorithm", "aes-256-gcm", "days", "900").says("900 days (but version 1 is due after 365 days)")
+	v.get("key?name=k")
 	v.follow("Change owner").submit("owner", "").says("Name the new owner").submit("owner", "bob").says("from administrator/ada to bob.")
 	v.follow("Change class").says("!Move all").follow("audited").says("become stricter").submit().says("from standard to audited.")
 	v.follow("Change class").follow("standard").says("become looser").submit("reason", "slow").says("Asked for approval", "waiting")
@@ -78,7 +84,7 @@ func TestSettingsAreChanged(t *testing.T) {
 	}
 }
 
-func TestAnApprovedCreationIsExecutedFromItsRequest(t *testing.T) {
+func TestAnApprovedCreationOrRotationIsExecutedFromItsRequest(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	admin, olga := c.Client(nil), as(c, c.Issue(fsm.RoleUser, "olga", time.Hour, 0))
 	must(admin.ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "officers", Add: []string{"olga"}}))
@@ -89,6 +95,27 @@ func TestAnApprovedCreationIsExecutedFromItsRequest(t *testing.T) {
 		says("Asked for approval").form().Get("id")
 	must(olga.Decide(t.Context(), must(olga.GetRequest(t.Context(), &vaultpb.GetRequestRequest{Id: id})).GetRequest(), true, ""))
 	v.get("request?id="+id).says("Execute Withdraw").submit("do", "execute").says("Created key k", "every 9 days", "Signs")
+
+	rule.Operation = "rotate"
+	must(admin.RequireApproval(t.Context(), &vaultpb.RequireApprovalRequest{Rule: rule}))
+	id = v.follow("Rotate…").submit().says("Asked for approval", "!Execute Withdraw").form().Get("id")
+	must(olga.Decide(t.Context(), must(olga.GetRequest(t.Context(), &vaultpb.GetRequestRequest{Id: id})).GetRequest(), true, ""))
+	v.get("request?id="+id).says("Execute Withdraw").submit("do", "execute").says("Rotated to version 2 of k.")
+	v.get("request?id=" + id).says("executed by")
+}
+
+func TestAFormAsksForASecondFactorAndIsShownAgain(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	create(t, c.Client(nil), "a/k", "ed25519", &vaultpb.Label{Name: "users", Value: "kim"})
+	v := loggedIn(t, c, c.Issue(fsm.RoleUser, "kim", time.Hour, 0))
+	allow(t, c, &vaultpb.Grant{Who: "kim", Factor: true, Actions: []string{"key.update", "key.rotate", "key.suspend"}, Path: "a"})
+	for _, link := range []string{"Rotate…", "Suspend…", "Change owner"} {
+		v.get("key?name=a/k").follow(link).follow("Show my second factor").says("You have none")
+	}
+	v.send(http.MethodPost, "you/codes", v.form())
+	secret := regexp.MustCompile(`id="secret">(\w+)`).FindStringSubmatch(v.body)[1]
+	v.send(http.MethodPost, "you", v.form("code", must(totp.GenerateCode(secret, time.Now())))).says("Verified your second", "New owner")
+	v.submit("owner", "bob").says("Changed the owner of a/k")
 }
 
 func TestAKeysPageLeadsWithItsVersions(t *testing.T) {

@@ -219,5 +219,5 @@ func addSecurityKey(v *visit) error {
 	if err != nil {
 		return v.showYou(err, nil)
 	}
-	return v.confirm(to("you"), "Added the security key.")
+	return v.confirm(to("you", "next", v.next()), "Added the security key.")
 }

@@ -44,6 +44,8 @@ func (v *visit) unfinished(err error, key string, again func(error) error) error
 		return v.confirm(to("request", "id", request), "Asked for approval. The change waits in this request.")
 	case kind.Of(err) == kind.BarrierPending || kind.Of(err) == kind.Deadline || kind.Of(err) == kind.Unavailable:
 		return v.render("done", frame{Title: "Not confirmed yet", Section: "keys"}.with(err), &vaultpb.KeyReply{Key: &vaultpb.Key{Name: key}})
+	case kind.Of(err) == kind.RequestExpired: // the form is shown again with a new request id
+		return again(kind.New(kind.RequestExpired, "this form was open for too long, so nothing was done now. Check it and send it again", nil))
 	}
 	return again(err)
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -51,28 +52,44 @@ func saveRotation(v *visit, k *vaultpb.Key) (*vaultpb.KeyReply, error) {
 	return v.UpdateKey(v.ctx(), &vaultpb.UpdateKeyRequest{RequestId: v.get("id"), Name: k.GetName(), RotateEvery: durationpb.New(every)})
 }
 
-// parseDays reads a rotation period; empty is 0. Its bounds keep the result from overflowing or rounding to 0. The cluster's are narrower.
+// parseDays reads a rotation period; empty is 0.
 func parseDays(typed string) (time.Duration, error) {
 	if typed == "" {
 		return 0, nil
 	}
-	if days, err := strconv.ParseFloat(typed, 64); err == nil && days >= 0.0001 && days <= 100_000 {
-		return time.Duration(days * float64(day)).Round(time.Second), nil
+	days, err := strconv.ParseFloat(strings.TrimSuffix(typed, "d"), 64) // 90d, as on the command line
+	if seconds := math.Round(days * day.Seconds()); err == nil && seconds >= fsm.MinPeriod.Seconds() && seconds <= fsm.MaxPeriod.Seconds() {
+		return time.Duration(seconds) * time.Second, nil
 	}
-	return 0, kind.New(kind.InvalidArgument, fmt.Sprintf("%.40q is not a rotation period: give a number of days, such as 90", typed), nil)
+	return 0, kind.New(kind.InvalidArgument, fmt.Sprintf(
+		"%.40q is not a rotation period: give a number of days, such as 90, or leave the field empty. A period lasts from %s to %s",
+		typed, plain.Duration(fsm.MinPeriod), plain.Duration(fsm.MaxPeriod)), nil)
 }
 
 // rotation says when a key gets a new version.
 func rotation(k *vaultpb.Key) string {
 	switch every := k.GetRotateEvery().AsDuration(); {
 	case every > 0:
-		return "every " + plain.Duration(every)
+		return "every " + plain.Duration(every) + dueEarlier(k, every)
 	case k.GetNextRotationAt() != nil:
 		return "the period of its class"
 	case advice.KindOf(k).Rotation == fsm.RotatesNever:
 		return "never"
 	}
 	return "no schedule"
+}
+
+// dueEarlier qualifies a key's own period if the schedule does not wait for it, as when the class has a shorter one.
+func dueEarlier(k *vaultpb.Key, every time.Duration) string {
+	for _, v := range k.GetVersions() {
+		if v.GetVersion() != k.GetPrimaryVersion() || k.GetNextRotationAt() == nil {
+			continue
+		}
+		if after := k.GetNextRotationAt().AsTime().Sub(v.GetActivatedAt().AsTime()); after < every {
+			return fmt.Sprintf(" (but version %d is due after %s)", v.GetVersion(), plain.Roughly(after))
+		}
+	}
+	return ""
 }
 
 // controls summarises a class for someone who chooses one.

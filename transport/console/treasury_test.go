@@ -39,7 +39,7 @@ type treasury struct {
 	nonce int
 }
 
-func newTreasury(t *testing.T, c *transporttest.Cluster) *treasury {
+func newTreasury(t *testing.T, c *transporttest.Cluster, batches ...string) *treasury {
 	w := &treasury{Cluster: c, t: t, admin: c.Client(nil), tara: c.Issue(fsm.RoleUser, "tara", time.Hour, 0)}
 	c.Issue(fsm.RoleUser, "bob", time.Hour, 0)
 	must(w.admin.ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "money", Add: []string{"tara"}}))
@@ -47,7 +47,7 @@ func newTreasury(t *testing.T, c *transporttest.Cluster) *treasury {
 		Period: durationpb.New(24 * time.Hour), Approvers: &vaultpb.WalletApprovers{Group: "money", Count: 1}, Rescue: supplier,
 		Chains: []*vaultpb.ChainRules{{
 			ChainId: 1, Fees: &vaultpb.FeeRules{PerTransaction: "0.02", PerPeriod: "1"},
-			Tokens: []*vaultpb.WalletToken{{Symbol: "USDC", Contract: usdc, Decimals: 6}}, Batches: []string{disperse},
+			Tokens: []*vaultpb.WalletToken{{Symbol: "USDC", Contract: usdc, Decimals: 6}}, Batches: batches,
 			Limits: []*vaultpb.WalletLimit{{Asset: "USDC", To: []string{"any"}, PerPeriod: "2000000", ApprovalAfter: "600000"}},
 		}},
 	}}))
@@ -81,7 +81,7 @@ func second[T any](_ T, err error) error { return err } // any: the reply of any
 
 func TestABatchFoldsItsSmallerPayments(t *testing.T) {
 	const n = 40
-	w := newTreasury(t, transporttest.Start(t, "n1"))
+	w := newTreasury(t, transporttest.Start(t, "n1"), disperse)
 	recipients, amounts := fmt.Sprintf("%064x", n), fmt.Sprintf("%064x", n)
 	for i := 1; i <= n; i++ {
 		recipients += fmt.Sprintf("%024d%s", 0, strings.Repeat(fmt.Sprintf("a%03d", i), 10))
