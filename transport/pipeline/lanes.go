@@ -10,15 +10,52 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// laneSlack is how far a lane may catch up after a timer that rang late.
-const laneSlack = 10 * time.Millisecond
+const (
+	// laneSlack is how far a lane may catch up after a timer that rang late.
+	laneSlack = 10 * time.Millisecond
+	// laneYield is how long a busy lane stays narrow after another identity's call.
+	laneYield = 5 * time.Second
+)
 
 // lane is the expensive calls of one identity. It runs as many at a time as the capacity has cores, rounded up, and rests between them
-// for as long as that rounding adds.
+// for as long as that rounding adds. While other identities call too, it rounds down instead: on a small machine, rounding up occupies
+// every processor, and Go does not read another caller's request from the network until one is free.
 type lane struct {
 	running *semaphore.Weighted
+	narrow  *semaphore.Weighted
+	opened  time.Time
 	calls   int       // that run, wait or rest
 	free    time.Time // when the capacity would have done the work so far
+}
+
+// lastCallers holds the latest calls of two different identities, newest first.
+type lastCallers [2]struct {
+	who fsm.Actor
+	at  time.Time
+}
+
+// noteCall records a call for [rates.contended]. Unauthenticated clients do not count, so they cannot narrow a lane.
+func (r *rates) noteCall(who fsm.Actor, now time.Time) {
+	if who == "" {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.last[0].who != who {
+		r.last[1] = r.last[0]
+	}
+	r.last[0].who, r.last[0].at = who, now
+}
+
+// contended reports whether an identity other than the lane's owner has called recently, while the lane was busy.
+func (r *rates) contended(l *lane, owner fsm.Actor) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	other := r.last[0]
+	if other.who == owner {
+		other = r.last[1]
+	}
+	return other.at.After(l.opened) && time.Since(other.at) < laneYield
 }
 
 // begin waits until few expensive calls of an identity run. Go's scheduler has no priorities, so each one that runs is ahead of a
@@ -27,7 +64,11 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 	r.mu.Lock()
 	l := r.lanes[who]
 	if l == nil {
-		l = &lane{running: semaphore.NewWeighted(int64(math.Ceil(r.cores)))}
+		l = &lane{
+			running: semaphore.NewWeighted(int64(math.Ceil(r.cores))),
+			narrow:  semaphore.NewWeighted(max(1, int64(r.cores))),
+			opened:  time.Now(),
+		}
 		r.lanes[who] = l
 	}
 	l.calls++
@@ -43,8 +84,15 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 		leave()
 		return nil, err
 	}
-	began := time.Now()
 	next := func() { l.running.Release(1); leave() }
+	if r.contended(l, who) {
+		if err := l.narrow.Acquire(ctx, 1); err != nil {
+			next()
+			return nil, err
+		}
+		return func() { l.narrow.Release(1); next() }, nil
+	}
+	began := time.Now()
 	return func() {
 		if rest := r.rest(l, began); rest > 0 {
 			time.AfterFunc(rest, next)

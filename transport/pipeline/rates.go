@@ -30,6 +30,7 @@ type rates struct {
 	shares map[fsm.Actor]*share
 	swept  time.Time
 	lanes  map[fsm.Actor]*lane
+	last   lastCallers
 	cores  float64
 }
 
@@ -77,6 +78,7 @@ func (r *rates) reserve(who fsm.Actor, cost time.Duration, now time.Time) *rate.
 // pay returns when it is the caller's turn. A refusal takes maxTurn too, so a program that ignores it cannot call faster.
 func (r *rates) pay(ctx context.Context, who fsm.Actor, cost time.Duration) error {
 	now := time.Now()
+	r.noteCall(who, now)
 	turn := r.reserve(who, cost, now)
 	if turn == nil || turn.DelayFrom(now) == 0 {
 		return nil
