@@ -20,7 +20,7 @@ var enduranceTime = flag.Duration("endurance", 0, "how long BenchmarkEndurance r
 //
 //	go test ./cmd/e2e -run '^$' -bench Endurance -benchtime 1x -timeout 0 -endurance 1h
 //
-// Nodes remember requests for ten minutes, so a run of less than half an hour can mistake that for a leak.
+// The usage log's copy of its newest segment takes twelve minutes to fill, so a run of under half an hour can mistake it for a leak.
 func BenchmarkEndurance(b *testing.B) {
 	length := *enduranceTime
 	if length < time.Minute {
