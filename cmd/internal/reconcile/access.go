@@ -238,7 +238,9 @@ func (a *access) search(p *person, in *region, actions actionSet, verdicts []ver
 		if actions = actions.minus(differing); differing.empty() {
 			continue
 		}
-		for r, membership := range p.near(in, p.mayDecide(in, v)) {
+		chosen := p.mayDecide(in, v, differing)
+		differing = differing.and(p.actionsOn(chosen))
+		for r, membership := range p.near(in, chosen) {
 			if differing.minus(found).empty() {
 				break
 			}
@@ -257,7 +259,7 @@ func (a *access) search(p *person, in *region, actions actionSet, verdicts []ver
 
 // mayDecide chooses the shelves whose rights may bring about a verdict in a part of a region. A search is for calls whose verdict
 // changes over time, and within a grant that always holds, only a change of denies can cause that.
-func (p *person) mayDecide(in *region, v verdict) func(shelf, seat) bool {
+func (p *person) mayDecide(in *region, v verdict, actions actionSet) func(shelf, seat) bool {
 	changes := func(on shelf, s seat) bool { return on.edited || s.edit != nil }
 	deniesChange := false
 	for range p.near(in, func(on shelf, s seat) bool { return on.deny && changes(on, s) }) {
@@ -265,9 +267,20 @@ func (p *person) mayDecide(in *region, v verdict) func(shelf, seat) bool {
 		break
 	}
 	return func(on shelf, s seat) bool {
-		absent := on.added && v.at == before || on.removed && v.at == after
+		absent := on.added && v.at == before || on.removed && v.at == after || on.actions.and(actions).empty()
 		return on.deny != v.allowed && !absent && (on.deny || deniesChange || changes(on, s))
 	}
+}
+
+func (p *person) actionsOn(chosen func(shelf, seat) bool) (actions actionSet) {
+	for _, s := range p.seats {
+		for _, on := range s.subject.shelves {
+			if chosen(on, s) {
+				actions = actions.plus(on.actions)
+			}
+		}
+	}
+	return actions
 }
 
 func (a *access) throughout(p *person, in *region, v verdict) (granted, denied actionSet) {

@@ -107,18 +107,18 @@ func (a *access) addRule(g *fsm.Grant, e *edit) {
 		forms = append(forms, wide)
 	}
 	for _, r := range forms {
-		r.register()
+		a.register(&r)
 		for _, m := range a.moves[r.class] {
 			one := r
 			one.path, one.exact, one.class, one.move = fsm.Scope(m.key), true, movingClass, m
-			one.register()
+			a.register(&one)
 		}
 	}
 }
 
-func (r *right) register() {
+func (a *access) register(r *right) {
 	s := r.subject
-	s.file(r)
+	s.file(r, a.actionsOf(r, fsm.RoleUser))
 	if s.rights = append(s.rights, r); r.rule.Deny {
 		s.denies = append(s.denies, r)
 	}
@@ -146,7 +146,7 @@ func (a *access) addKey(name string, k keyFacts) {
 		}
 		r := a.rightOf(&fsm.Grant{Rule: rule}, a.edits[fact{ofKey, name, user}])
 		r.exact, r.class = true, key.class
-		r.register()
+		a.register(&r)
 	}
 	if a.classesAt == nil {
 		return

@@ -218,6 +218,7 @@ func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions ac
 	use.loses = true
 	if denied := r.access.denied(who, &right.region); !actions.and(denied).empty() {
 		if actions = actions.minus(denied); actions.minus(keyReads).empty() {
+			use.denied = true
 			return
 		}
 	}

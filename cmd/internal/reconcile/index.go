@@ -14,23 +14,25 @@ import (
 // provider's groups, whose rights on one path all overlap, because a person may be in any two of them.
 type shelf struct {
 	treatment
-	index *index
+	index   *index
+	actions actionSet // all that its rights cover for a user, which no role exceeds
 }
 
 type treatment struct{ deny, edited, added, removed bool }
 
 func everyShelf(shelf, seat) bool { return true }
 
-func (s *ruleSubject) file(r *right) {
+func (s *ruleSubject) file(r *right, actions actionSet) {
 	t := treatment{
 		deny: r.rule.Deny, edited: r.edit != nil || r.move.edit != nil,
 		added: !r.holds(before, true), removed: !r.holds(after, true),
 	}
 	i := slices.IndexFunc(s.shelves, func(on shelf) bool { return on.treatment == t })
 	if i < 0 {
-		i, s.shelves = len(s.shelves), append(s.shelves, shelf{t, newIndex()})
+		i, s.shelves = len(s.shelves), append(s.shelves, shelf{treatment: t, index: newIndex()})
 	}
 	s.shelves[i].index.add(r)
+	s.shelves[i].actions = s.shelves[i].actions.plus(actions)
 	if s.byGroup[r.group()] == nil {
 		s.byGroup[r.group()] = newIndex()
 	}

@@ -28,6 +28,7 @@ type lastUse struct {
 	cutOff   map[string]*call
 	undenied *call // the latest call that is cut off although no deny rule forbids it
 	loses    bool  // the file does not give all of the access in another way
+	denied   bool  // a deny rule forbids some of what is lost, so gaps in its record do not matter
 }
 
 type call struct {
@@ -93,6 +94,8 @@ func (u *lastUse) String() string {
 		parts = []string{u.Last.String() + ", whom this does not cut off"}
 	case !u.loses:
 		parts = []string{"none found, and nobody loses access"}
+	case u.Unknown == "" && u.denied:
+		parts = []string{"none found that a deny rule does not forbid"}
 	case u.Unknown == "":
 		parts = []string{"none recorded"}
 	}

@@ -158,7 +158,7 @@ func TestThePlanSaysWhoKeepsWhat(t *testing.T) {
 	diff, _, _ := p.Describe()
 	for _, want := range []string{
 		"over the file: @red key.decrypt on a, members such as bob key.sign on a\n",
-		"still allowed: bob key.decrypt, key.sign on a\n",
+		"still granted: bob key.decrypt, key.sign on a\n",
 		"lacks bob; kept without --prune",
 	} {
 		if !strings.Contains(said+diff, want) {
@@ -225,6 +225,15 @@ func TestADenyShowsThatARemovalIsMeant(t *testing.T) {
 		if diff, _, _ := p.Describe(); (p.InUse() != nil) != stops || !strings.Contains(diff, "cuts off bob") {
 			t.Errorf("%s: %v\n%s", deny, p.InUse(), diff)
 		}
+	}
+}
+
+func TestADenyDoesNotMakeAMissingRecordComplete(t *testing.T) {
+	c := startCluster(t)
+	c.force(c.parse("grants: [{who: bob, actions: [rotate], path: a}]"))
+	diff, _, _ := c.plan("grants: []\ndenies: [{who: bob, actions: [rotate], path: a}]").Describe()
+	if !strings.Contains(diff, "last use: none found that a deny") {
+		t.Error(diff)
 	}
 }
 

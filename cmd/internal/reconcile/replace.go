@@ -90,7 +90,7 @@ func (p *Plan) tightenedDenies(diff ruleDiff) (map[string]string, error) {
 	for _, g := range slices.Concat(diff.fresh, diff.common) {
 		if g.GetDeny() && cmp.Or(fsm.Actor(g.GetMadeBy()), caller.applier()).Role() == fsm.RoleAdministrator {
 			r := a.rightOf(&fsm.Grant{Rule: ruleOf(g)}, nil)
-			r.register()
+			a.register(&r)
 			inFile[&r] = g
 		}
 	}

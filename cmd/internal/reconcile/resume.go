@@ -19,6 +19,9 @@ import (
 // own reason, and withdraws the others, so that no approval stays behind for a later run to spend.
 func (p *Plan) send(ctx context.Context, send func(reason string) error) error {
 	result := send(p.Reason)
+	if kind.Of(result) == kind.Conflict { // an earlier step may have outdated an approved request, which is closed now
+		result = send(p.Reason)
+	}
 	opened := awaited(result)
 	if opened == "" {
 		return result

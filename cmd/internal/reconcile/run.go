@@ -39,7 +39,7 @@ func (p *Plan) run(ctx context.Context) error {
 	for _, c := range p.changes {
 		switch {
 		case kind.Of(c.err) == kind.NeedsApproval && len(c.removals()) > 0:
-			c.Detail += "; still allowed: " + p.access.excess(unmade(c.removals())...)
+			c.Detail += "; still granted: " + p.access.excess(unmade(c.removals())...)
 		case c.Result != keybatch.Open || c.Detail != "":
 		case c.deferred:
 			c.Detail = p.whyDeferred(c.removals())
