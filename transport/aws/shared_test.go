@@ -201,8 +201,8 @@ func TestEveryProtocolReadsAnyPairsThatAGrantAllows(t *testing.T) {
 			}
 		}
 	}
-	if _, err := all["Vault batch"]("encrypt", []byte("hello"), own); err == nil || !strings.Contains(err.Error(), "only for decrypt") {
-		t.Errorf("encrypting with pairs: %v", err)
+	if _, err := all["Vault"]("decrypt", seal("Vault", own), own); err == nil {
+		t.Error("the grant was judged by an encryption_context that Vault's ciphertexts ignore")
 	}
 	_, err := f.poster()("/v1/transit/decrypt/k", object{"ciphertext": allowed, "encryption_context": own, "context": "YQ=="})
 	if err == nil || !strings.Contains(err.Error(), "the whole context") {
@@ -229,7 +229,6 @@ func TestARefusalNamesTheProtocolOfTheCiphertext(t *testing.T) {
 		{"KMS", must(all["Vault"]("encrypt", make([]byte, 5000), nil)), nil, "Vault's API made this ciphertext, and it is longer"},
 		{"REST", seal("Vault", pairs{"associated_data": "YQ=="}), nil, "associated_data=BASE64"},
 		{"Vault", seal("KMS", pairs{"context": "a b"}), pairs{"context": "a b"}, "Conclave's own API or AWS KMS's"},
-		{"Vault", seal("Vault", nil), tenant, "Vault's API made this ciphertext"},
 		{"KMS", []byte(b64(native)), nil, "decode it first"},
 		{"KMS", []byte("conclave-file/1\n"), nil, "encrypted file"},
 		{"REST", []byte("vault:v1:?"), nil, "begins like one of Vault's API"},

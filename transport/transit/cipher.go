@@ -42,24 +42,13 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 	return pairs, nil
 }
 
-// newBinding is binding for a new ciphertext, whose caller must not be left to believe that encryption_context was bound.
-func (p *params) newBinding() (map[string]string, *vaultpb.Bare) {
-	if p.has("encryption_context") {
-		p.refuse("encryption_context is only for decrypt and rewrap: use context, or encrypt with Conclave's own API or AWS KMS's")
-	}
-	return p.binding()
-}
-
 // ciphertext reads a ciphertext and what it is tied to. Without Vault's prefix, it is the base64 of what Conclave's own API or
 // AWS KMS's returned, and the version is 0. Such a ciphertext may have any context pairs, for which Vault has no parameter, so
-// encryption_context is Conclave's own. Encryption does not take it, because an older node would ignore it and bind nothing.
+// encryption_context is Conclave's own. Everywhere else it is an unknown parameter, which is ignored with a warning, as in Vault.
 func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string, bare *vaultpb.Bare) {
 	bound, bare = p.binding()
 	text := p.text("ciphertext")
 	if strings.HasPrefix(text, versionPrefix) {
-		if p.has("encryption_context") && len(p.pairs("encryption_context")) > 0 {
-			p.refuse("Vault's API made this ciphertext, so it takes context and associated_data, and no encryption_context")
-		}
 		version, b = p.versioned("ciphertext", std)
 		return version, b, bound, bare
 	}
@@ -126,7 +115,7 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 		failed: http.StatusBadRequest, call: r.crypto.Encrypt, decoded: true,
 		ask: func(p *params) *vaultpb.EncryptRequest {
 			req := &vaultpb.EncryptRequest{Name: key, Plaintext: r.plaintextOf(p), Version: cmp.Or(p.number("key_version"), version)}
-			req.Context, req.Bare = p.newBinding()
+			req.Context, req.Bare = p.binding()
 			return req
 		},
 		answer: func(_ *params, req *vaultpb.EncryptRequest, reply *vaultpb.EncryptReply, err error) (result, error) {
@@ -224,7 +213,7 @@ func (r *request) dataKey(ctx context.Context) (any, error) {
 	if r.parts[0] != "plaintext" && r.parts[0] != "wrapped" {
 		r.refuse("the path is datakey/plaintext/NAME or datakey/wrapped/NAME")
 	}
-	if req.Context, req.Bare = r.newBinding(); r.err != nil {
+	if req.Context, req.Bare = r.binding(); r.err != nil {
 		return nil, r.err
 	}
 	if err := r.demandContext(ctx, []*params{r.params}); err != nil {
