@@ -195,7 +195,7 @@ type single struct {
 
 // Set implements pflag.Value.
 func (s *single) Set(text string) error {
-	text = withoutFileMarks(text)
+	text = WithoutFileMarks(text)
 	if s.given != nil && *s.given != text {
 		return errors.New("it takes one value but is given twice; run the command once for each value")
 	}
@@ -203,8 +203,8 @@ func (s *single) Set(text string) error {
 	return s.Value.Set(text)
 }
 
-// withoutFileMarks removes what "$(cat FILE)" leaves around a value that was saved on Windows. Data to sign or encrypt never comes
+// WithoutFileMarks removes what "$(cat FILE)" leaves around a value that was saved on Windows. Data to sign or encrypt never comes
 // this way: it is read from a file or from stdin.
-func withoutFileMarks(text string) string {
+func WithoutFileMarks(text string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(text, "\ufeff"), "\r")
 }

@@ -130,7 +130,7 @@ func (e *Env) frame(c *cobra.Command) {
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		for i := range args {
-			args[i] = withoutFileMarks(args[i])
+			args[i] = WithoutFileMarks(args[i])
 		}
 		e.started, e.args = true, args
 		if err := e.selectContext(cmd); err != nil {

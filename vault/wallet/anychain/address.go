@@ -2,6 +2,7 @@ package anychain
 
 import (
 	"bytes"
+	"encoding/hex"
 	"slices"
 	"strings"
 
@@ -33,8 +34,23 @@ func IsAddress(text string) bool {
 	if parses(ethereum.Chain{}, "", text) || parses(tron.Chain{}, "", text) || isBech32(text) || isCashAddr(text) {
 		return true
 	}
-	return strings.Trim(text, base58Digits) == "" && (isBase58Check(text) || isRipple(text) || isMonero(text) || isSolana(text))
+	return isBase58(text) && (isBase58Check(text) || isRipple(text) || isMonero(text) || isSolana(text))
 }
+
+// Among returns IsAddress for the entries of one file. OFAC lists 32 bytes in hex, the form of a payment id, among Monero's addresses.
+// That form has no checksum, so it passes only in a file that has a Monero address.
+func Among(entries []string) func(text string) bool {
+	const paymentIDSize = 32
+	if !slices.ContainsFunc(entries, func(text string) bool { return isBase58(text) && isMonero(text) }) {
+		return IsAddress
+	}
+	return func(text string) bool {
+		id, err := hex.DecodeString(text)
+		return (err == nil && len(id) == paymentIDSize) || IsAddress(text)
+	}
+}
+
+func isBase58(text string) bool { return strings.Trim(text, base58Digits) == "" }
 
 func parses(c chain.Chain, network bitcoin.Network, text string) bool {
 	_, err := c.ParseAddress(string(network), text)

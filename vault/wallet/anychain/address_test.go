@@ -54,6 +54,16 @@ func TestTextsWithoutAChecksum(t *testing.T) {
 	}
 }
 
+func TestAPaymentIDPassesOnlyAmongMoneroAddresses(t *testing.T) {
+	id := strings.Repeat("ab", 32)
+	for name, text := range checksummed {
+		passes := anychain.Among([]string{id, text})
+		if passes(id) != (name == "Monero") || passes(id[2:]) || !passes(text) {
+			t.Errorf("beside %s, the id passes: %t, a shorter one: %t, the address: %t", name, passes(id), passes(id[2:]), passes(text))
+		}
+	}
+}
+
 func FuzzAnAddressIsOnePrintableWord(f *testing.F) {
 	for _, text := range checksummed {
 		f.Add(text)

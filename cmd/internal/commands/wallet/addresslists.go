@@ -81,12 +81,12 @@ func readList(ctx context.Context, c *client.Client, name string, staged bool) (
 // listChange is one run of set-address-list.
 type listChange struct {
 	wallet.ListChange
-	file        string
+	files       []string
 	add, remove []string
 
 	client  *client.Client
 	kind    fsm.ListKind
-	skipped string // says which addresses of other chains were left out; empty: none
+	skipped []string // the addresses of other chains that were left out
 	last    *vaultpb.AddressListsReply
 }
 
@@ -113,7 +113,7 @@ is applied first. A deny list skips the valid addresses of other chains, and rep
 	f.StringVar(&l.Kind, "kind", "", "of a new list: `allow` or deny")
 	f.StringVar(&l.Chain, "chain", "", "of a new list: the `chain`, as for wallet create")
 	f.StringVar(&l.Network, "network", "", "of a new list: the `network`, as for wallet create")
-	f.StringVar(&l.file, "file", "", "`file` with all addresses of the list, one to a line; # begins a comment; - is stdin")
+	f.StringArrayVar(&l.files, "file", nil, "`file` that replaces the list, one address to a line; # begins a comment; - is stdin; repeatable")
 	listflag.Var(f, &l.add, "add", "`addresses` to add; repeatable")
 	listflag.Var(f, &l.remove, "remove", "`addresses` to remove; repeatable")
 	f.BoolVar(&l.Delete, "delete", false, "delete the list, which no wallet may use")
@@ -146,8 +146,8 @@ func (l *listChange) run(ctx context.Context, e *cli.Env) (err error) {
 	if err != nil {
 		return err
 	}
-	if l.skipped != "" {
-		e.Say("%s", l.skipped)
+	if len(l.skipped) > 0 {
+		e.Say("%s", skippedNote(l.skipped))
 	}
 	tighter, looser := remove, add
 	if l.kind.Deny {
@@ -184,7 +184,7 @@ func (l *listChange) loosen(ctx context.Context, looser []string) error {
 // current learns the list's kind, and returns its addresses if some may be removed.
 func (l *listChange) current(ctx context.Context) (addresses []string, err error) {
 	var reply *vaultpb.AddressListsReply
-	if l.file != "" || len(l.remove) > 0 {
+	if len(l.files) > 0 || len(l.remove) > 0 {
 		reply, err = readList(ctx, l.client, l.Name, false)
 	} else {
 		reply, err = l.client.GetAddressLists(ctx, &vaultpb.GetAddressListsRequest{Name: l.Name, PageSize: 1})
@@ -218,11 +218,11 @@ func without(some, others []string) []string {
 
 // wanted returns the addresses to add and to remove, sorted.
 func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err error) {
-	if l.file == "" {
-		if add, err = l.spelled("--add, item", l.add, l.kind.Deny); err != nil {
+	if len(l.files) == 0 {
+		if add, err = l.spelled(l.kind.Deny, listSource{"--add, item", l.add}); err != nil {
 			return nil, nil, err
 		}
-		if remove, err = l.spelled("--remove, item", l.remove, false); err == nil && len(without(add, remove)) != len(add) {
+		if remove, err = l.spelled(false, listSource{"--remove, item", l.remove}); err == nil && len(without(add, remove)) != len(add) {
 			err = cli.BadArgument("--add and --remove name the same address", "")
 		}
 		if absent := without(remove, has); len(absent) > 0 { // a mistyped address would leave the intended one in the list
@@ -230,16 +230,19 @@ func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err
 		}
 		return add, remove, err
 	}
-	file, err := e.ReadInput(l.file, maxListFile, "a list of addresses")
+	sources, err := readListFiles(e, l.files)
 	if err != nil {
 		return nil, nil, err
 	}
-	entries, unit := listEntries(file)
-	all, err := l.spelled(l.file+", "+unit, entries, l.kind.Deny)
-	if err == nil && len(all) == 0 { // as a download that has failed leaves it
-		err = cli.BadArgument(l.file+" has no address; to empty a list, name its addresses with --remove", "")
+	all, err := l.spelled(l.kind.Deny, sources...)
+	if err != nil {
+		return nil, nil, err
 	}
-	return without(all, has), without(has, all), err
+	if remove = without(has, all); l.kind.Deny && len(remove) > 0 { // such as when sanctions files are loaded one after another
+		e.Say("warning: --file replaces the list, so this change stops denying %s (%d in all); "+
+			"to load several files, repeat --file in one command", remove[0], len(remove))
+	}
+	return without(all, has), remove, nil
 }
 
 // stage labels the pieces with their hash, so that a second run continues the same change.

@@ -30,8 +30,8 @@ func PlanList(ctx context.Context, c *client.Client, about wallet.ListChange, ad
 	if addresses == nil {
 		return p, nil
 	}
-	all, err := p.change.spelled("address", addresses, p.change.kind.Deny)
-	p.Add, p.Remove, p.Skipped = without(all, has), without(has, all), p.change.skipped
+	all, err := p.change.spelled(p.change.kind.Deny, listSource{"address", addresses})
+	p.Add, p.Remove, p.Skipped = without(all, has), without(has, all), skippedNote(p.change.skipped)
 	return p, err
 }
 
