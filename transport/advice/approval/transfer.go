@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // OnChain names the chain of an ID: "on Ethereum". It is empty for 0.
@@ -32,6 +33,14 @@ func transferOf(command fsm.Command) (fsm.SignTransfer, bool) {
 	}
 	c, is := command.(fsm.SignTransfer)
 	return c, is
+}
+
+// ExpiresWithBlock reports whether a request is for a transfer whose transaction is unlikely to outlast the wait for approvers. Its
+// requester must be told to rebuild the transaction, and not to repeat their command.
+func ExpiresWithBlock(r *vaultpb.ChangeRequest) bool {
+	command, err := fsm.DecodeCommand(r.GetCommand())
+	c, pays := transferOf(command)
+	return err == nil && pays && c.Terms.Family != "" && !c.Terms.Family.Replaces()
 }
 
 func walletAct(command fsm.Command, terms []fsm.Term) string {

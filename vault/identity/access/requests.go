@@ -158,7 +158,8 @@ func (k *Keeper) Execute(ctx context.Context, c policy.Principal, id fsm.Request
 	case r.By != c.ID || shown != nil && r.With != "" && r.With != cmp.Or(shown.Origin, shown.Serial):
 		return r, 0, fmt.Errorf("%w: only %s executes request %s, with the certificate or token that has opened it", policy.ErrDenied, fsm.WhoOf(r.By), request)
 	case fsm.Repeated(r.Command):
-		return r, 0, invalid(fmt.Errorf("request %s is executed by giving the same command again, because its result is for you", request))
+		return r, 0, invalid(fmt.Errorf("request %s is executed by giving the same command again, because its result is for you "+
+			"(rebuild a Tron or Solana transaction first)", request))
 	case r.State != Approved && r.State != Waiting && !k.plane.State().Remembers(c.ID, id):
 		return r, 0, &control.Refused{Code: fsm.CodeConflict, Message: fmt.Sprintf("request %s has ended: it is %s", request, r.State)}
 	}

@@ -233,14 +233,14 @@ func requestWait(e *cli.Env) *cobra.Command {
 wait sooner.
 
 A command that returns a result to you, such as a signature, an export or a new key, is not executed here. Run it again when the
-wait is over.`,
+wait is over, on Tron and Solana with a rebuilt transaction.`,
 	}, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		reply, err := awaitVerdict(cmd.Context(), e, c, args[0])
 		switch r := reply.GetRequest(); {
 		case err != nil, r.GetState() == fsm.RequestExecuted:
 		case r.GetState() != "approved":
 			return kind.New(kind.Conflict, strings.TrimSuffix(fmt.Sprintf("request %s is %s: %s", r.GetId(), r.GetState(), r.GetEndReason()), ": "), nil)
-		case expiresWithBlock(r):
+		case approval.ExpiresWithBlock(r):
 			e.Say("the request is approved: build the transaction again with a fresh block, and sign that with the same withdrawal id")
 		case r.GetRepeat():
 			e.Say("the request is approved: run the same command again")
@@ -249,16 +249,6 @@ wait is over.`,
 		}
 		return showRequest(cmd.Context(), e, c, reply, err)
 	})
-}
-
-// expiresWithBlock reports whether the request is for a transfer whose transaction is unlikely to have outlasted the wait.
-func expiresWithBlock(r *vaultpb.ChangeRequest) bool {
-	command, err := fsm.DecodeCommand(r.GetCommand())
-	if rescue, is := command.(fsm.SignRescue); is {
-		command = fsm.SignTransfer(rescue)
-	}
-	c, is := command.(fsm.SignTransfer)
-	return err == nil && is && c.Terms.Family != "" && !c.Terms.Family.Replaces()
 }
 
 // awaitVerdict asks until a request waits no more. People take hours, so it outlasts a cluster that is away for a while.

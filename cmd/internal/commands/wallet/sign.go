@@ -190,8 +190,11 @@ func checkCommand(e *cli.Env) *cobra.Command {
 			warn(e, reply.GetWarnings())
 			switch reply.GetDecision() {
 			case "refused":
-				return kind.New(kind.Denied, reply.GetReason(),
-					map[string]string{kind.MetaTry: suggest.Command("conclave wallet rules %s", name)})
+				try := suggest.Command("conclave wallet rules %s", name)
+				if reply.GetSignedWithdrawal() != "" {
+					try = suggest.Command("conclave wallet history %s -o wide", name)
+				}
+				return kind.New(kind.Denied, reply.GetReason(), map[string]string{kind.MetaTry: try})
 			case "needs-approval":
 				const try = "conclave wallet sign, which opens a request unless you have one"
 				return kind.New(kind.NeedsApproval, reply.GetReason(), map[string]string{kind.MetaTry: try})
