@@ -42,6 +42,9 @@ type request struct {
 // Open reports whether it has not ended.
 func (r request) Open() bool { return r.GetState() == "waiting" || r.GetState() == "approved" }
 
+// ExpiresWithBlock reports whether the requester must rebuild the transaction after the approval.
+func (r request) ExpiresWithBlock() bool { return approval.ExpiresWithBlock(r.ChangeRequest) }
+
 // Creates reports whether the viewer can execute the request here by creating its key.
 func (r request) Creates() bool {
 	return r.Yours && r.GetState() == "approved" && creationOf(r.Brief.Command) != nil

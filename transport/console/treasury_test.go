@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/btcsuite/btcd/btcutil/base58"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -127,6 +128,29 @@ func TestATransferLeadsWithItsAct(t *testing.T) {
 	}
 }
 
+func TestAnApprovedTransferIsRebuiltIfItsBlockExpires(t *testing.T) {
+	w := newTreasury(t, transporttest.Start(t, "n1"))
+	ada := w.Issue(fsm.RoleAdministrator, "ada", time.Hour, 0)
+	w.admin = as(w.Cluster, ada)
+	created := must(w.admin.CreateWallet(t.Context(), &vaultpb.CreateWalletRequest{Name: "sol", Chain: "solana", Rules: &vaultpb.WalletRules{
+		Period: durationpb.New(time.Hour), Approvers: &vaultpb.WalletApprovers{Group: "money", Count: 1},
+		Chains: []*vaultpb.ChainRules{{
+			Fees:   &vaultpb.FeeRules{PerTransaction: "1", PerPeriod: "1"},
+			Limits: []*vaultpb.WalletLimit{{Asset: "SOL", To: []string{"any"}, PerPeriod: "9", ApprovalAbove: "1"}},
+		}},
+	}}))
+	// The sender, the recipient, the System program, the blockhash, and a transfer of 2^32 lamports.
+	const message = "01000103%x%064x%064x%064x" + "01020200010c020000000000000001000000"
+	transfer := fmt.Sprintf(message, base58.Decode(created.GetWallet().GetAddress()), 7, 0, 9)
+	expiring := w.waits(second(w.admin.SignTransaction(t.Context(), &vaultpb.SignTransactionRequest{Name: "sol", Transaction: transfer})))
+	lasting := w.waits(w.pay(1_000_000, supplier, ""))
+	w.approve(expiring)
+	w.approve(lasting)
+	v := loggedIn(t, w.Cluster, ada)
+	v.get("request?id="+expiring).says("with a fresh block", "!same command")
+	v.get("request?id="+lasting).says("same command", "!fresh block")
+}
+
 func TestAWalletsHistoryIsPagedBackwards(t *testing.T) {
 	w := newTreasury(t, transporttest.Start(t, "n1"))
 	var want []string
@@ -231,7 +255,8 @@ func TestAWalletsLimitsAreBars(t *testing.T) {
 		t.Errorf("no bar of a quarter with its mark:\n%s", v.body)
 	}
 	w.openRescue()
-	v.get("wallet?name=hot").says("A rescue is open bob can move all funds", "To "+supplier, "0 of 0.5 spent")
+	v.get("wallet?name=hot").says("A rescue is open bob can move funds to the rescue address", "To "+supplier, "0 of 0.5 spent",
+		"rescue cannot move")
 }
 
 var (
