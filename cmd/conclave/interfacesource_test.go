@@ -163,7 +163,7 @@ func (all interfaces) composite(owner string, literal *ast.CompositeLit) {
 }
 
 func (all interfaces) member(what, owner, tag string) {
-	if name, _, _ := strings.Cut(tag, ","); name != "" && name != "-" {
+	if name, _, _ := strings.Cut(tag, ","); name != "" && name[0] != '-' { // a suggested command's With adds a flag
 		all.add(what, owner, name)
 	}
 }

@@ -293,12 +293,13 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 		text += what + ": "
 	}
 	e.sayWrapped(text + OneLine(err.Error()))
-	var fields Object
-	for _, name := range []string{kind.MetaRequest, kind.MetaRefusal, kind.MetaSignedWithdrawal, kind.MetaSignedTransaction} {
-		if value := kind.Metadata(err)[name]; value != "" {
-			fields = fields.With(name, value)
-		}
+	known := kind.Metadata(err)
+	fields := Object{
+		{Name: "request", Value: known[kind.MetaRequest]}, {Name: "refusal", Value: known[kind.MetaRefusal]},
+		{Name: "signed_withdrawal", Value: known[kind.MetaSignedWithdrawal]},
+		{Name: "signed_transaction", Value: known[kind.MetaSignedTransaction]},
 	}
+	fields = slices.DeleteFunc(fields, func(f Field) bool { return f.Value == "" })
 	if len(fields) > 0 && e.Flags.Field == "" && e.Structured() {
 		_ = e.Print(fields) // it has been said
 	}
