@@ -80,7 +80,7 @@ func unplanned(t *testing.T) *ownCluster {
 }
 
 // free picks ports that nobody listens on, for TCP and UDP, and nobody takes until the test ends.
-func free(t *testing.T, n int) []string {
+func free(t testing.TB, n int) []string {
 	t.Helper()
 	r, err := ports.Reserve(n)
 	if err != nil {
@@ -145,7 +145,7 @@ type bind struct {
 	Bind string `yaml:"bind"`
 }
 
-func (doc nodeConfig) write(t *testing.T, n *member) {
+func (doc nodeConfig) write(t testing.TB, n *member) {
 	t.Helper()
 	if !doc.Witness && doc.HSM.Type == "" && doc.HSM.Soft.IsZero() { // the nodes of conclave dev keep the default cost
 		if err := doc.HSM.Soft.Encode(map[string]map[string]int{"argon2": {"passes": 1, "memory_kib": 64, "threads": 1}}); err != nil {
@@ -164,7 +164,7 @@ func (doc nodeConfig) write(t *testing.T, n *member) {
 func (m *member) config() string { return filepath.Join(m.dir, "node.yaml") }
 
 // secret writes a file into the one folder for secrets.
-func (c *cluster) secret(t *testing.T, name, content string) string {
+func (c *cluster) secret(t testing.TB, name, content string) string {
 	t.Helper()
 	path := filepath.Join(c.secrets, name)
 	if err := os.WriteFile(path, []byte(content+"\n"), 0o600); err != nil {

@@ -1,0 +1,226 @@
+package e2e_test
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+var (
+	scaleKeys = flag.Int("scale.keys", 5000, "the number of keys in BenchmarkScale; each is used ten times")
+	scaleDir  = flag.String("scale.dir", "", "a directory in which BenchmarkScale keeps its cluster, so that later runs need not fill it")
+)
+
+// BenchmarkScale fills three real nodes, and then measures each operation whose cost grows with the catalog. A step fails if a running
+// node refuses to sign, and the later steps still run. Use -benchtime 1x. With -scale.dir, a later run can select steps, as in
+// -bench Scale/join.
+func BenchmarkScale(b *testing.B) {
+	c := openLarge(b, cmp.Or(*scaleDir, b.TempDir()))
+	b.Run("create", c.createKeys)
+	b.Run("use", c.useKeys)
+	b.Run("restart-follower", func(b *testing.B) { c.restart(b, c.follower(b)) })
+	b.Run("restart-leader", func(b *testing.B) { c.restart(b, c.leader(b)) })
+	b.Run("backup", c.backUp)
+	b.Run("rotate-master", c.rotateMaster)
+	b.Run("erase", c.erase)
+	b.Run("join", c.join)
+	b.Run("restore", c.restore) // last, because it stops the cluster
+}
+
+func scaleKey(i int) string { return fmt.Sprintf("tenants/%07d", i) }
+
+// scaleStock is the number of AES keys. It leaves room within the limit for the probe's key and the cluster's own.
+func scaleStock() int { return min(*scaleKeys, fsm.MaxKeys-10) }
+
+func (c *largeCluster) createKeys(b *testing.B) {
+	leader := c.leader(b)
+	var writers []*client.Client // several, because the number of one identity's recent writes is limited
+	for range 2 * fsm.MaxKeys / fsm.MaxAdministratorRequests {
+		name := uniqueName("writer")
+		c.admin.ok(b, "client-cert", "issue", "--role", "administrator", "--name", name, "--out", c.secrets)
+		writers = append(writers, c.sdk(b, c.identity(name), leader.api))
+	}
+	c.measure(b, c.nodes, func() {
+		g, ctx := errgroup.WithContext(b.Context())
+		const callers = 250
+		for first := range callers {
+			g.Go(func() error {
+				for i := first; i < scaleStock(); i += callers {
+					_, err := writers[i%len(writers)].CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: scaleKey(i), Algorithm: "aes-256-gcm"})
+					if err != nil && kind.Of(err) != kind.AlreadyExists {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		if err := g.Wait(); err != nil {
+			b.Fatal(err)
+		}
+	})
+}
+
+// useKeys has each node go through a third of the keys twice. A node reports a key's first use at once, and keeps later ones in memory.
+func (c *largeCluster) useKeys(b *testing.B) {
+	const rounds, usesPerRound, keysPerBatch = 2, 5, 100
+	c.measure(b, c.nodes, func() {
+		for range rounds {
+			g, ctx := errgroup.WithContext(b.Context())
+			for share, n := range c.nodes {
+				api := c.sdk(b, c.admin, n.api)
+				g.Go(func() (err error) {
+					for i := share * keysPerBatch; i < scaleStock() && err == nil; i += len(c.nodes) * keysPerBatch {
+						err = encryptWithKeys(ctx, api, i, min(i+keysPerBatch, scaleStock()), usesPerRound)
+					}
+					return err
+				})
+			}
+			if err := g.Wait(); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
+}
+
+func encryptWithKeys(ctx context.Context, api *client.Client, first, end, times int) error {
+	batch := &vaultpb.BatchRequest{}
+	for i := first; i < end; i++ {
+		item := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: scaleKey(i), Plaintext: make([]byte, 32)})
+		batch.Items = append(batch.Items, slices.Repeat([]*vaultpb.Item{item}, times)...)
+	}
+	reply, err := api.Batch(ctx, batch)
+	for _, item := range reply.GetItems() {
+		if item.GetError() != nil {
+			return fmt.Errorf("the batch from %s: %v", scaleKey(first), item.GetError())
+		}
+	}
+	return err
+}
+
+// restart lasts from SIGTERM until the node signs again. The other nodes unseal it.
+func (c *largeCluster) restart(b *testing.B, n *member) {
+	eventually(b, scalePatience, "the others have its restart key", func() error {
+		if !slices.ContainsFunc(c.status(b).Nodes, func(s nodeStatus) bool { return s.ID == n.id && len(s.RestartKeepers) > 0 }) {
+			return errors.New("it has no keeper")
+		}
+		return nil
+	})
+	c.measure(b, slices.DeleteFunc(slices.Clone(c.nodes), func(m *member) bool { return m == n }), func() {
+		c.stop(b, n)
+		c.start(b, n)
+		c.awaitSignature(b, c.admin, n)
+	})
+}
+
+func (c *largeCluster) backUp(b *testing.B) {
+	path := filepath.Join(b.TempDir(), "backup")
+	c.measure(b, c.nodes, func() { c.command(b, c.admin, "backup", "save", path) })
+	b.ReportMetric(diskMiB(b, path), "backup-MiB")
+}
+
+// rotateMaster lasts until every key is rewrapped.
+func (c *largeCluster) rotateMaster(b *testing.B) {
+	c.measure(b, c.nodes, func() {
+		c.command(b, c.admin, c.withCustodians("ceremony", "rotate-master", "--reason", "a benchmark")...)
+	})
+	if step := c.admin.field(b, "rotation.step", "status"); fsm.Step(step) != fsm.StepBackup {
+		b.Errorf("the rotation is at the step %q", step)
+	}
+}
+
+// erase destroys the former master, because a key cannot be destroyed within a day. Both make every node roll its storage key.
+func (c *largeCluster) erase(b *testing.B) {
+	if step := c.admin.field(b, "rotation.step", "status"); fsm.Step(step) != fsm.StepBackup {
+		b.Fatal("there is nothing to erase: select rotate-master too")
+	}
+	path := filepath.Join(b.TempDir(), "backup")
+	c.command(b, c.admin, "backup", "save", path)
+	c.measure(b, c.nodes, func() { c.command(b, c.admin, "ceremony", "retire-master", "--backup", path) })
+}
+
+// join lasts from the first start of a fourth node until it signs. The node is removed afterwards.
+func (c *largeCluster) join(b *testing.B) {
+	token := filepath.Join(b.TempDir(), "token")
+	n := c.newMachine(b, token)
+	c.admin.ok(b, "node", "token", n.id, "--out", token)
+	c.measure(b, c.nodes, func() {
+		c.start(b, n)
+		c.awaitState(b, n)
+		fingerprint := fingerprints.FindString(c.admin.run(b, "health", "--config", n.config()).out)
+		c.command(b, c.admin, c.withCustodians("ceremony", "roster", "--admit", n.id, "--key", fingerprint)...)
+		c.command(b, c.admin, c.withCustodians("unseal")...)
+		c.awaitSignature(b, c.admin, n)
+	})
+	c.command(b, c.admin, "node", "remove", n.id, "--reason", "a benchmark")
+	c.command(b, c.admin, c.withCustodians("ceremony", "roster")...)
+}
+
+// restore lasts from the request to the custodians until a new machine signs. It leaves the three nodes stopped, with their data.
+func (c *largeCluster) restore(b *testing.B) {
+	n := c.newMachine(b, "")
+	desk := c.admin.at(n.api)
+	desk.dir = b.TempDir()
+	last := scaleKey(scaleStock() - 1)
+	c.admin.input([]byte("a secret")).ok(b, "encrypt", last, "--in", "-", "--out", filepath.Join(desk.dir, "ciphertext"))
+	c.command(b, c.admin, "backup", "save", filepath.Join(desk.dir, "backup"))
+	for _, lost := range c.nodes {
+		c.stop(b, lost)
+	}
+	name := uniqueName("admin")
+	appointed, stem := c.identity(name).at(n.api), filepath.Join(c.secrets, name)
+	key := desk.field(b, "key_sha256", "client-cert", "request", "--name", name, "--out", stem)
+	identities := map[string]string{} // copies, because an identity that has seen the restore refuses the former cluster
+	for _, who := range custodians[:2] {
+		content, err := os.ReadFile(c.custodian(who))
+		if err != nil {
+			b.Fatal(err)
+		}
+		identities[who] = file(b, content)
+	}
+	c.measure(b, nil, func() {
+		restore := []string{"restore", "backup", "--config", n.config()}
+		asked := c.command(b, desk, append(restore, "--reason", "a benchmark", "--out", "request")...)
+		fingerprint := fingerprintLine.FindStringSubmatch(asked)
+		if fingerprint == nil {
+			b.Fatalf("the request has no fingerprint: %s", harness.Tail(asked))
+		}
+		for who, identity := range identities {
+			desk.ok(b, "custodian", "answer", "request", "--identity", identity, "--fingerprint", fingerprint[1],
+				"--give-up", "n1,n2,n3", "--out", who)
+			restore = append(restore, "--answer", who)
+		}
+		c.command(b, desk, restore...)
+		c.start(b, n)
+		c.awaitHealth(b, n)
+		for _, identity := range identities {
+			c.command(b, desk, "unseal", "--identity", identity)
+		}
+		for _, identity := range identities {
+			c.command(b, desk, "ceremony", "appoint", "--request", stem+".csr", "--fingerprint", key, "--identity", identity)
+		}
+		c.command(b, appointed, "key", "release", "--all", "--reason", "a benchmark")
+		c.awaitSignature(b, appointed, n)
+	})
+	if err := appointed.ok(b, "decrypt", last, "--in", filepath.Join(desk.dir, "ciphertext")).has("a secret"); err != nil {
+		b.Error(err)
+	}
+}
+
+// uniqueName returns a name that no earlier run on the same cluster has used.
+func uniqueName(prefix string) string { return prefix + "-" + strings.ToLower(rand.Text()[:8]) }
