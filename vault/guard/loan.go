@@ -75,9 +75,7 @@ type debt struct {
 }
 
 func (l *ledger) debts(due func(*loan) bool) (all []debt) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for id, t := range l.tallies {
+	for id, t := range walk(&l.mu, l.tallies) {
 		if owed := t.loan.owed.Load(); due(&t.loan) && owed > 0 {
 			all = append(all, debt{id, &t.loan, owed})
 		}

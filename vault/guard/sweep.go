@@ -70,11 +70,9 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 }
 
 func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	var due []fsm.UsedVersion
 	stale := fsm.TimeOf(now.Add(-recordEvery))
-	for id, t := range l.tallies {
+	for id, t := range walk(&l.mu, l.tallies) {
 		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.
 		at, count := t.last.Load(), t.count.Load()
 		if (at != 0 || count != 0) && t.told <= stale {
@@ -116,10 +114,8 @@ func (t *tally) tell(id accountID) fsm.UsedVersion {
 
 // untold are the versions with uses that nobody has been told of.
 func (l *ledger) untold() []fsm.UsedVersion {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	all := make([]fsm.UsedVersion, 0, len(l.tallies))
-	for id, t := range l.tallies {
+	var all []fsm.UsedVersion
+	for id, t := range walk(&l.mu, l.tallies) {
 		if t.last.Load() != 0 || t.count.Load() > 0 {
 			all = append(all, t.tell(id))
 		}
@@ -189,10 +185,8 @@ func (l *ledger) idle(s *fsm.State) []*account {
 
 // take holds the accounts that match and that nobody else is at.
 func (l *ledger) take(match func(*account) bool) []*account {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	var taken []*account
-	for _, a := range l.accounts {
+	for _, a := range walk(&l.mu, l.accounts) {
 		if !a.busy.try() {
 			continue
 		}
