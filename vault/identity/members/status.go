@@ -3,7 +3,6 @@ package members
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -65,11 +64,13 @@ type Keeper struct {
 	describing atomic.Bool // a change of this node is on its way into the log
 	rekeying   atomic.Bool // gossip gets another key
 	gossip     atomic.Pointer[openedKey]
+
+	digests digester
 }
 
 // New makes a keeper and starts nothing.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, device: Device(cfg.Token)}
+	k := &Keeper{cfg: cfg, plane: cfg.Control, log: cfg.Control.Logger, device: Device(cfg.Token), digests: make(digester, 1)}
 	k.device.Software = line(cfg.Version, maxDeviceText)
 	control.Handle(k.plane, kindStatus, func(_ context.Context, q StatusQuery) (NodeStatus, error) { return k.local(q), nil })
 	control.Handle(k.plane, kindGossip, func(context.Context, struct{}) (string, error) { return cfg.GossipAddr, nil })
@@ -471,7 +472,7 @@ func (k *Keeper) local(q StatusQuery) NodeStatus {
 	s := k.plane.State()
 	digest, index := "", uint64(0)
 	if !q.SkipDigests {
-		digest, index = stateDigest(s)
+		digest, index = k.digests.of(s)
 	}
 	var backup *BackupStatus
 	if k.cfg.Backups != nil {
@@ -519,26 +520,6 @@ func text(err error) string {
 		return ""
 	}
 	return err.Error()
-}
-
-// digestWait is how long a status waits for the digest of a large catalog. The first one of a process hashes every key; later ones
-// only what changed. Whoever asks again gets it.
-const digestWait = time.Second
-
-// stateDigest is the digest of s in hex with its index; empty and 0 while it is still being computed.
-func stateDigest(s *fsm.State) (digest string, index uint64) {
-	done := make(chan struct{})
-	go func() { // it only computes, so it ends by itself; and nothing waits for it when the process ends
-		defer close(done)
-		s.Digest()
-	}()
-	select {
-	case <-done:
-		sum := s.Digest()
-		return hex.EncodeToString(sum[:]), s.Applied()
-	case <-time.After(digestWait):
-		return "", 0
-	}
 }
 
 func (k *Keeper) role() string {
