@@ -20,9 +20,7 @@ func (l *Leases) watchClocks(ctx context.Context) error {
 	}
 	watch, wait := lease.NewWatch(l.cfg.Lease), l.cfg.Lease.W(l.cfg.Lease.D)
 	for quiet := wait; pause(ctx, clockPeriod); quiet += clockPeriod { // counted, because no clock is believed here
-		err := watch.Look(lease.Readings{
-			Monotonic: l.cfg.Clock.Now(), Boot: l.cfg.BootClock.Now(), Wall: time.Duration(time.Now().UnixNano()),
-		})
+		err := watch.Look(lease.Read(l.cfg.Clock, l.cfg.BootClock, time.Now))
 		if err == nil {
 			continue
 		}

@@ -39,6 +39,19 @@ func NewWatch(cfg Config) *Watch { return &Watch{rho: cfg.Rho} }
 // Readings of the clocks at one moment, each since its own origin.
 type Readings struct{ Monotonic, Boot, Wall time.Duration }
 
+// Read reads the three clocks. On a busy machine the process can be paused between two of them, which would look like a jump. Read
+// therefore repeats a reading that took long. It returns the last attempt in any case, so that no clock can keep itself from being checked.
+func Read(monotonic, boot Clock, wall func() time.Time) (r Readings) {
+	const attempts, longest = 4, maxDisagreement / 10
+	for range attempts {
+		r = Readings{Monotonic: monotonic.Now(), Boot: boot.Now(), Wall: time.Duration(wall().UnixNano())}
+		if monotonic.Now()-r.Monotonic <= longest {
+			break
+		}
+	}
+	return r
+}
+
 // Look takes new readings. ErrClock: one clock has gone on without another, at once or little by little. Who is right cannot be known.
 func (w *Watch) Look(r Readings) error {
 	last, begun := w.last, w.begun
