@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strings"
 	"testing"
 
@@ -58,11 +59,16 @@ func (c *largeCluster) createKeys(b *testing.B) {
 	}
 	c.measure(b, c.nodes, func() {
 		g, ctx := errgroup.WithContext(b.Context())
-		const callers = 250
+		const callers = 500
 		for first := range callers {
 			g.Go(func() error {
-				for i := first; i < scaleStock(); i += callers {
-					_, err := writers[i%len(writers)].CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: scaleKey(i), Algorithm: "aes-256-gcm"})
+				api := writers[first%len(writers)]
+				existing := sort.Search(scaleStock()/callers, func(n int) bool { // from an earlier run
+					_, err := api.GetKey(ctx, &vaultpb.GetKeyRequest{Name: scaleKey(first + n*callers)})
+					return err != nil
+				})
+				for i := first + existing*callers; i < scaleStock(); i += callers {
+					_, err := api.CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: scaleKey(i), Algorithm: "aes-256-gcm"})
 					if err != nil && kind.Of(err) != kind.AlreadyExists {
 						return err
 					}
