@@ -74,13 +74,11 @@ type debt struct {
 	owed int32
 }
 
-func (l *ledger) debts(due func(*loan) bool) (all []debt) {
-	for id, t := range walk(&l.mu, l.tallies) {
-		if owed := t.loan.owed.Load(); due(&t.loan) && owed > 0 {
-			all = append(all, debt{id, &t.loan, owed})
-		}
-	}
-	return all
+func (l *ledger) debts(due func(*loan) bool) []debt {
+	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (debt, bool) {
+		owed := t.loan.owed.Load()
+		return debt{id, &t.loan, owed}, due(&t.loan) && owed > 0
+	})
 }
 
 // repay reports the loans that are due. They stay owed until the report is applied, so a node that is cut off gets no further credit.

@@ -70,9 +70,8 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 }
 
 func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
-	var due []fsm.UsedVersion
 	stale := fsm.TimeOf(now.Add(-recordEvery))
-	for id, t := range walk(&l.mu, l.tallies) {
+	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
 		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.
 		at, count := t.last.Load(), t.count.Load()
 		if (at != 0 || count != 0) && t.told <= stale {
@@ -87,14 +86,14 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 				t.dead.Store(true)
 				delete(l.tallies, id)
 			}
-			continue
+			return fsm.UsedVersion{}, false
 		}
 		t.idle = 0
 		if t.told <= stale || (count > 0 && count > rotateUses(s, id.key)/recordShare) {
-			due = append(due, t.tell(id))
+			return t.tell(id), true
 		}
-	}
-	return due
+		return fsm.UsedVersion{}, false
+	})
 }
 
 // rotateUses is after how many uses a key's class has it rotated; 0: never.
@@ -114,13 +113,12 @@ func (t *tally) tell(id accountID) fsm.UsedVersion {
 
 // untold are the versions with uses that nobody has been told of.
 func (l *ledger) untold() []fsm.UsedVersion {
-	var all []fsm.UsedVersion
-	for id, t := range walk(&l.mu, l.tallies) {
+	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
 		if t.last.Load() != 0 || t.count.Load() > 0 {
-			all = append(all, t.tell(id))
+			return t.tell(id), true
 		}
-	}
-	return all
+		return fsm.UsedVersion{}, false
+	})
 }
 
 // untoldOf is untold for one key.
@@ -185,18 +183,16 @@ func (l *ledger) idle(s *fsm.State) []*account {
 
 // take holds the accounts that match and that nobody else is at.
 func (l *ledger) take(match func(*account) bool) []*account {
-	var taken []*account
-	for _, a := range walk(&l.mu, l.accounts) {
+	return walk(&l.mu, l.accounts, func(_ accountID, a *account) (*account, bool) {
 		if !a.busy.try() {
-			continue
+			return nil, false
 		}
-		if match(a) {
-			taken = append(taken, a)
-		} else {
+		if !match(a) {
 			a.busy.release()
+			return nil, false
 		}
-	}
-	return taken
+		return a, true
+	})
 }
 
 // giveBack closes blocks, then says what was spent of them. What cannot be said now is said by the next sweep or reservation.

@@ -37,16 +37,19 @@ func TestAWalkLetsOperationsInAndMissesNothing(t *testing.T) {
 		inStep = 0
 		addTallies(tallies, walkStep/2, added)
 	}}
-	visits := map[accountID]int{}
-	for id := range walk(lock, tallies) {
+	picked := walk(lock, tallies, func(id accountID, _ *tally) (accountID, bool) {
 		if inStep++; !lock.held || inStep > walkStep {
 			t.Fatalf("entry %d of a step; the lock is held: %t", inStep, lock.held)
 		}
+		return id, id.version == present
+	})
+	visits := map[accountID]int{}
+	for _, id := range picked {
 		visits[id]++
 	}
 	for id := range tallies {
-		if visits[id] > 1 || (visits[id] == 0 && id.version == present) {
-			t.Fatalf("%v was visited %d times", id, visits[id])
+		if visits[id] > 1 || (visits[id] == 1) != (id.version == present) {
+			t.Fatalf("%v was returned %d times", id, visits[id])
 		}
 	}
 	if lock.held {
