@@ -155,7 +155,9 @@ func (c *largeCluster) awaitState(b *testing.B, n *member) {
 	api := c.sdk(b, c.admin, c.addresses()...)
 	c.await(b, n, "has caught up", func() error {
 		s, err := api.Status(b.Context(), &vaultpb.StatusRequest{SkipDigests: true})
-		caughtUp := func(is *vaultpb.NodeStatus) bool { return is.GetId() == n.id && is.GetLease() && is.GetApplied() >= s.GetIndex() }
+		caughtUp := func(is *vaultpb.NodeStatus) bool {
+			return is.GetId() == n.id && is.GetLease() && is.GetApplied() >= s.GetIndex()
+		}
 		if err == nil && !slices.ContainsFunc(s.GetNodes(), caughtUp) {
 			return fmt.Errorf("it has no lease, or has not applied index %d", s.GetIndex())
 		}
