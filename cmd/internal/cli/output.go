@@ -299,7 +299,7 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 		{Name: "signed_withdrawal", Value: known[kind.MetaSignedWithdrawal]},
 		{Name: "signed_transaction", Value: known[kind.MetaSignedTransaction]},
 	}
-	fields = slices.DeleteFunc(fields, func(f Field) bool { return f.Value == "" })
+	fields = slices.DeleteFunc(fields, func(f document.Member) bool { return f.Value == "" })
 	if len(fields) > 0 && e.Flags.Field == "" && e.Structured() {
 		_ = e.Print(fields) // it has been said
 	}
