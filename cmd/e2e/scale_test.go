@@ -143,7 +143,8 @@ func (c *largeCluster) backUp(b *testing.B) {
 // rotateMaster lasts until every key is rewrapped.
 func (c *largeCluster) rotateMaster(b *testing.B) {
 	c.measure(b, c.nodes, func() {
-		c.command(b, c.admin, c.withCustodians("ceremony", "rotate-master", "--reason", "a benchmark")...)
+		reason := uniqueName("benchmark") // with the reason of an earlier run, the command would only resume that rotation
+		c.command(b, c.admin, c.withCustodians("ceremony", "rotate-master", "--reason", reason)...)
 	})
 	if step := c.admin.field(b, "rotation.step", "status"); fsm.Step(step) != fsm.StepBackup {
 		b.Errorf("the rotation is at the step %q", step)
@@ -213,13 +214,14 @@ func (c *largeCluster) restore(b *testing.B) {
 		}
 		c.command(b, desk, restore...)
 		c.start(b, n)
-		c.awaitHealth(b, n)
+		c.awaitCommand(b, desk, n, "health", "--config", n.config())
 		for _, identity := range identities {
 			c.command(b, desk, "unseal", "--identity", identity)
 		}
 		for _, identity := range identities {
 			c.command(b, desk, "ceremony", "appoint", "--request", stem+".csr", "--fingerprint", key, "--identity", identity)
 		}
+		c.awaitCommand(b, appointed, n, "key", "show", probeKey) // the node first needs a certificate
 		c.command(b, appointed, "key", "release", "--all", "--reason", "a benchmark")
 		c.awaitSignature(b, appointed, n)
 	})

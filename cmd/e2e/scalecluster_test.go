@@ -143,9 +143,9 @@ func (c *largeCluster) await(b *testing.B, n *member, what string, try func() er
 	})
 }
 
-func (c *largeCluster) awaitHealth(b *testing.B, n *member) {
-	c.await(b, n, "is healthy", func() error {
-		_, err := c.admin.shell().Output(b.Context(), program, "health", "--config", n.config())
+func (c *largeCluster) awaitCommand(b *testing.B, who caller, n *member, args ...string) {
+	c.await(b, n, "answers", func() error {
+		_, err := who.shell().Output(b.Context(), program, args...)
 		return err
 	})
 }
