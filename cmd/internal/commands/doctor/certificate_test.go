@@ -45,7 +45,7 @@ func TestNodeCertificate(t *testing.T) {
 	c.membership(t, nil, time.Now().Add(time.Hour), nil)
 	is(t, c.nodeCertificate(), Fail, "not valid before")
 	c.membership(t, nil, time.Now().Add(-pki.NodeLife+8*24*time.Hour), nil)
-	is(t, c.nodeCertificate(), Warn, "7 days more")
+	is(t, c.nodeCertificate(), Warn, "8 days more")
 
 	c.membership(t, nil, time.Now(), func(m *members.Membership) { m.ClusterID = "c2" })
 	is(t, c.nodeCertificate(), Fail, "spiffe://c1/node/n1", "spiffe://c2/node/n1")

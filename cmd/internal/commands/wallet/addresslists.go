@@ -113,7 +113,8 @@ is applied first. A deny list skips the valid addresses of other chains, and rep
 	f.StringVar(&l.Kind, "kind", "", "of a new list: `allow` or deny")
 	f.StringVar(&l.Chain, "chain", "", "of a new list: the `chain`, as for wallet create")
 	f.StringVar(&l.Network, "network", "", "of a new list: the `network`, as for wallet create")
-	f.StringArrayVar(&l.files, "file", nil, "`file` that replaces the list, one address to a line; # begins a comment; - is stdin; repeatable")
+	listflag.LinesVar(f, &l.files, "file",
+		"`file` that replaces the list, one address to a line; # begins a comment; - is stdin; repeatable")
 	listflag.Var(f, &l.add, "add", "`addresses` to add; repeatable")
 	listflag.Var(f, &l.remove, "remove", "`addresses` to remove; repeatable")
 	f.BoolVar(&l.Delete, "delete", false, "delete the list, which no wallet may use")
