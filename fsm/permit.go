@@ -221,7 +221,7 @@ func (a attempt) ifLockedDown(p Permission) Permission {
 	suspended := a.inState(StateSuspended)
 	if !suspended.Allowed || a.onlyVerifies() {
 		return denyUse(CodeState, "the key is suspended by a lockdown (%s); lifting it needs approval: %s",
-			clip(a.lockdown.Reason), suggest.Command("conclave lockdown lift %s --reason WHY", a.lockdown.Selector.Flag()))
+			clip(a.lockdown.Reason), suggest.Command("conclave lockdown lift %s --reason WHY", a.lockdown.Flag()))
 	}
 	p.Warning = cmp.Or(p.Warning, suspended.Warning)
 	return p

@@ -323,7 +323,7 @@ func (m *mixedTraffic) tang(ctx context.Context, n *member, _ int) error {
 	if err != nil {
 		return err
 	}
-	signed, err := jose.ParseSigned(string(body), []jose.SignatureAlgorithm{jose.ES256})
+	signed, err := jose.ParseSignedJSON(string(body), []jose.SignatureAlgorithm{jose.ES256})
 	if err != nil {
 		return err
 	}

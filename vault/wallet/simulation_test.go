@@ -35,7 +35,7 @@ func newSimulation(t *testing.T, family fsm.Family) simulation {
 	c := vaulttest.Start(t)
 	certificate := c.Issue(fsm.RoleUser, "olga", 80*24*time.Hour, 0)
 	approver := policy.Principal{ID: fsm.ActorOf(c.ID, fsm.RoleUser, "olga"), Credential: members.CredentialOf(certificate.Leaf)}
-	c.Propose(fsm.ChangeGroup{Name: "treasury", Add: []fsm.Member{{Who: fsm.WhoOf(approver.ID), Origin: approver.Credential.Serial}}})
+	c.Propose(fsm.ChangeGroup{Name: "treasury", Add: []fsm.Member{{Who: fsm.WhoOf(approver.ID), Origin: approver.Serial}}})
 	h := newHotWallet(t, c, family, func(r *fsm.WalletRules) {
 		r.Approvers, r.Chains[0].Limits[0].ApprovalAbove = fsm.Approvers{Group: "treasury", Count: 1}, "1"
 	})

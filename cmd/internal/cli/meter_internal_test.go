@@ -28,7 +28,11 @@ func TestALongListShowsProgressBetweenItsRows(t *testing.T) {
 		}
 		return &vaultpb.ListKeysReply{Items: []*vaultpb.Key{{}, {}}, NextPageToken: "more"}, nil
 	}
-	for range client.Pages(ctx, list, &vaultpb.ListKeysRequest{}, func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }) {
+	turn := func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }
+	for _, err := range client.Pages(ctx, list, &vaultpb.ListKeysRequest{}, turn) {
+		if err != nil {
+			t.Fatal(err)
+		}
 		if err := e.WriteExact("rows\n"); err != nil {
 			t.Fatal(err)
 		}

@@ -60,7 +60,7 @@ func initTokenCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: %s\non any other "+
+			_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "Token %q is initialised. On the cluster's first node go on with: %s\non any other "+
 				"with: %s\n", cfg.HSM.PKCS11.Token, suggest.Command("conclave init --config %s --out DIR", file),
 				suggest.Command("conclave join --config %s", file))
 			return nil
