@@ -57,3 +57,24 @@ func checkCorpusIsComplete(t *testing.T, all []transition, level uint32) {
 		}
 	}
 }
+
+// TestIndexesAgreeWithScans uses the releases' recorded entries, because those have every command.
+func TestIndexesAgreeWithScans(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it restores a snapshot after every entry")
+	}
+	for _, release := range releases.Upgradable() {
+		empty := fsm.New().State()
+		states := map[[32]byte]*fsm.State{{}: empty, empty.Digest(): empty}
+		for i, tr := range readTranscript(t, filepath.Join("testdata", release.Corpus(), "entries.cbor.gz")) {
+			next, changed := advance(t, fsm.Continue(states[tr.From]), tr)
+			states[tr.To] = next.state
+			if n := next.state.CountKeys(); !changed || n == (fsm.KeyCount{}) || n.Living > 50 {
+				continue
+			}
+			if err := checkIndexes(next.state); err != nil {
+				t.Fatalf("%s, transition %d, %s: %v", release.Corpus(), i, tr.action(), err)
+			}
+		}
+	}
+}

@@ -80,7 +80,7 @@ func TestEachWording(t *testing.T) {
 		got := Conditions(s, now)
 		says := func(line string) bool { return strings.Contains(line, c.says) }
 		if len(got) != 1 || got[0].Name != w.condition || !slices.ContainsFunc(got[0].Lines, says) {
-			t.Errorf("%s: %q", w.condition, got)
+			t.Errorf("%s: %v", w.condition, got)
 		}
 	}
 }
