@@ -256,6 +256,31 @@ func TestALostSignatureKeepsItsNonce(t *testing.T) {
 	e.order("older", whale, ether(7))
 	e.check(e.round())
 	e.order("newer", customer, ether(1))
+	e.loseSignature()
+	e.approve("older")
+	e.finish("newer", paid)
+	e.finish("older", paid)
+	e.expectChain(2, balances{customer: 1, whale: 7})
+}
+
+func TestALostSignatureKeepsItsNonceDuringASuspension(t *testing.T) {
+	t.Parallel()
+	e := newExchange(t)
+	e.order("w", customer, ether(1))
+	e.loseSignature()
+	e.cluster.Run(t, "conclave key suspend hot --reason test")
+	if e.round() == nil {
+		t.Error("a round reports nothing of the suspension")
+	}
+	e.expect("w", signing, "")
+	e.cluster.Run(t, "conclave key resume hot --reason test")
+	e.finish("w", paid)
+	e.expectChain(1, balances{customer: 1})
+}
+
+// loseSignature runs a round that crashes before it saves its first signature.
+func (e *exchange) loseSignature() {
+	e.t.Helper()
 	e.at = func(point string) error {
 		if point == "after signing" {
 			panic(errCrash)
@@ -263,17 +288,7 @@ func TestALostSignatureKeepsItsNonce(t *testing.T) {
 		return nil
 	}
 	if err := e.round(); !errors.Is(err, errCrash) {
-		t.Fatalf("the round returned %v", err)
+		e.t.Fatalf("the round returned %v", err)
 	}
 	e.at = func(string) error { return nil }
-	e.approve("older")
-	e.cluster.Run(t, "conclave key suspend hot --reason test")
-	if e.round() == nil {
-		t.Error("a round reports nothing of the suspension")
-	}
-	e.expect("newer", signing, "")
-	e.cluster.Run(t, "conclave key resume hot --reason test")
-	e.finish("newer", paid)
-	e.finish("older", paid)
-	e.expectChain(2, balances{customer: 1, whale: 7})
 }
