@@ -112,6 +112,7 @@ func foundAtLevel(t testing.TB, level uint32, alter func(*vault.Config), names .
 	if r, ok := c.propose(f.Entry).(fsm.Result); !ok || r.Code != fsm.CodeOK {
 		t.Fatalf("the founding was refused: %+v", r)
 	}
+	c.awaitHybridKey(first.ID)
 	for _, id := range names[1:] {
 		c.Join(id)
 	}
@@ -136,7 +137,17 @@ func (c *Cluster) Join(id fsm.NodeID) *Node {
 	if _, convened := n.Replica.State().Roster(); !convened { // later it takes the custodians
 		c.await(func(s *fsm.State) bool { record, _ := s.Node(id); return len(record.Certificate) > 0 })
 	}
+	c.awaitHybridKey(id)
 	return n
+}
+
+// awaitHybridKey waits for the key that a node publishes in the background. Until then, custodians cannot give the node a share.
+func (c *Cluster) awaitHybridKey(id fsm.NodeID) {
+	c.t.Helper()
+	c.await(func(s *fsm.State) bool {
+		record, _ := s.Node(id)
+		return s.FeatureLevel() < fsm.PostQuantumLevel || len(record.Hybrid.Key) > 0
+	})
 }
 
 // Restart stops a node that does not lead, and starts another process on its token. The new process is sealed, and replays the log.
