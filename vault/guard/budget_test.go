@@ -202,6 +202,26 @@ func TestABlockComesBack(t *testing.T) {
 	}
 }
 
+// A node that stops with very many keys in use runs out of time before it has reported them all.
+func TestUsageLimitsAreReturnedBeforeCountsAreReported(t *testing.T) {
+	n := newNode(t)
+	n.create("mac", hsm.HMACSHA256, "")
+	c := n.counting(t)
+	c.limit(fsm.UseLimit{Amount: fsm.Amount{Operations: 1000}})
+	want(t, n.use(fsm.OpMAC, "mac"), nil)
+	entries := 0
+	want(t, c.guard.Return(t.Context(), func(ctx context.Context, cmd fsm.Command) error {
+		if entries++; entries > 1 {
+			return context.DeadlineExceeded
+		}
+		return c.say(ctx, cmd)
+	}), context.DeadlineExceeded)
+	k, _ := n.machine.State().Key("mac")
+	if u := n.machine.State().Ledger().Uses(k); u.Reserved.Operations != 0 || u.Spent.Operations != 1 {
+		t.Errorf("reserved %+v and spent %+v, want nothing and one operation", u.Reserved, u.Spent)
+	}
+}
+
 // TestEncryptionBeginsOnCredit: the first block comes behind its back, and counts what was encrypted before.
 func TestEncryptionBeginsOnCredit(t *testing.T) {
 	n := newNode(t)

@@ -38,9 +38,11 @@ func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Co
 
 // Return gives back every block, and tells all counts: this node seals or ends.
 func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Command) error) error {
+	// Usage limits come first. With very many keys in use the time runs out, and a block that is not returned counts as spent.
+	limits := g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.id.version == 0 && a.block.Load() != nil }), report)
 	told := g.recordUses(ctx, g.ledger.untold, report)
 	repaid := g.repay(ctx, func(*loan) bool { return true }, report) // first, because a loan can still become a block
-	return errors.Join(told, repaid, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
+	return errors.Join(limits, told, repaid, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
 }
 
 // ReportUses returns nil when the log has this node's latest use of every version of a key.
