@@ -87,7 +87,8 @@ type review struct {
 	// The cluster's answers, by all that they depend on.
 	holding map[string][]*vaultpb.Holder
 	needing map[string][]string
-	cached  int // holders
+	lines   map[string][]right // the results of rightsOn
+	cached  int                // holders and lines
 }
 
 func accessCommand(env *cli.Env) *cobra.Command {
@@ -99,7 +100,9 @@ func accessCommand(env *cli.Env) *cobra.Command {
 Lines with the key * show who can change grants, and can therefore obtain any other permission. See conclave help reports.`,
 		Example: "  conclave report access --prefix payments/\n  conclave report access --who bob\n  conclave report access --by person --csv > access.csv\n  conclave report access --unused --since 90d",
 	}
-	r := &review{survey: newSurvey(env, c), holding: map[string][]*vaultpb.Holder{}, needing: map[string][]string{}}
+	r := &review{
+		survey: newSurvey(env, c), holding: map[string][]*vaultpb.Holder{}, needing: map[string][]string{}, lines: map[string][]right{},
+	}
 	out := cli.NewListing(env, c, "key who may through used last_used actions why",
 		"key state who kind actions may through why rules needs used last_used count key_kind")
 	c.Flags().StringVar(&r.who, "who", "", "only the permissions of this person or @group")
@@ -170,7 +173,7 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 	err := r.eachPage(ctx, func(keys []*vaultpb.Key) error {
 		for _, k := range keys {
 			r.progress.Add(1)
-			rights, err := r.ask(ctx, k, slices.DeleteFunc(slices.Clone(keyDeeds), func(d *fsm.Deed) bool { return !fits(d, k) || !r.asked(d.Action) || r.unused && !isUse(d) }))
+			rights, err := r.rightsOn(ctx, k)
 			if refused(err) {
 				hidden++
 			} else if err != nil {
@@ -202,9 +205,55 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 	return out.End(r.basis, r.notes(fmt.Sprintf("keys: %d; lines: %d", r.Keys, lines)))
 }
 
+// rightsOn computes the lines once for all keys that have the same traits, users and rules. The caller must not modify the result.
+func (r *review) rightsOn(ctx context.Context, k *vaultpb.Key) ([]right, error) {
+	alike := slices.Concat([]string{traits(k), walletName(k)}, labelled(k), []string{""})
+	for _, g := range r.grantsOn(k.GetName(), k.GetClass()) {
+		alike = append(alike, g.id)
+	}
+	same := strings.Join(alike, "\n")
+	if lines, known := r.lines[same]; known {
+		return lines, nil
+	}
+	lines, err := r.ask(ctx, k, slices.DeleteFunc(slices.Clone(keyDeeds), func(d *fsm.Deed) bool {
+		return !fits(d, k) || !r.asked(d.Action) || (r.unused && !isUse(d))
+	}))
+	if err == nil && r.allGrants {
+		r.makeRoom(len(lines))
+		r.lines[same] = lines
+	}
+	return lines, err
+}
+
+// traits are the properties of a key that decide which actions apply to it, and which approvals they need.
+func traits(k *vaultpb.Key) string {
+	return fmt.Sprintln(family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(),
+		k.GetLockdown() != "", advice.KindOf(k).Name, k.GetExportable(), k.GetObject().GetState())
+}
+
+// walletName is empty for other keys. A wallet's approvers may read it without a grant, so no other key has the same readers.
+func walletName(k *vaultpb.Key) string {
+	if k.GetWallet() == "" {
+		return ""
+	}
+	return k.GetName()
+}
+
+// makeRoom counts a new entry with that many items, and empties the caches when they are full.
+func (r *review) makeRoom(items int) {
+	if r.cached += items + 1; r.cached > maxKept {
+		clear(r.holding)
+		clear(r.lines)
+		r.cached = 0
+	}
+}
+
 // holders asks once for all keys on which the same rules name the action, so that a large catalog takes few calls. Who does not see all grants cannot tell which these are.
 func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules []grant) ([]*vaultpb.Holder, error) {
 	alike := []string{string(d.Action), strconv.FormatBool(fsm.KeyName(k.GetName()).Own())}
+	if d.Action == fsm.ReadKey {
+		alike = append(alike, walletName(k))
+	}
 	if fsm.RoleUser.Has(d) {
 		alike = append(alike, labelled(k)...)
 	}
@@ -220,9 +269,7 @@ func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules
 	}
 	reply, err := r.client.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: string(d.Action), Path: k.GetName()})
 	if err == nil && r.allGrants {
-		if r.cached += len(reply.GetItems()) + 1; r.cached > maxKept {
-			r.holding, r.cached = map[string][]*vaultpb.Holder{}, 0
-		}
+		r.makeRoom(len(reply.GetItems()))
 		r.holding[same] = reply.GetItems()
 	}
 	return reply.GetItems(), err
@@ -290,8 +337,7 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 	if i < 0 {
 		return needs, nil
 	}
-	alike := fmt.Sprintln(d.Action, family(k), k.GetClass(), fsm.KeyName(k.GetName()).Own(), k.GetState(), k.GetHeld(),
-		k.GetLockdown() != "", advice.KindOf(k).Name, k.GetExportable(), k.GetObject().GetState())
+	alike := string(d.Action) + " " + traits(k)
 	if known, there := r.needing[alike]; there {
 		return known, nil
 	}

@@ -467,3 +467,17 @@ func TestATangKeyIsUsedByItsNetworksAlone(t *testing.T) {
 		t.Errorf("the plan is:\n%s", out)
 	}
 }
+
+func TestAWalletsApproversAreListedForThatWalletAlone(t *testing.T) {
+	w := newWorld(t, "tara tom")
+	w.file("first.yaml", "{period: 1h, approvers: {group: first, count: 1}}")
+	w.file("second.yaml", "{period: 1h, approvers: {group: second, count: 1}}")
+	w.do("", `group add first tara
+		group add second tom
+		wallet create a --chain ethereum --rules ~/first.yaml
+		key create b --algorithm ed25519
+		wallet create c --chain ethereum --rules ~/second.yaml`)
+	for who, wallet := range map[string]string{"tara": "a", "tom": "c"} {
+		w.lines(w.report("audrey", "access --who "+who), func(r row) string { return r.Key }, wallet)
+	}
+}
