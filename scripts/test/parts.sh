@@ -308,8 +308,8 @@ part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of g
 
 # The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
-part race-core "all tests of cluster, fsm and hsm, with the race detector" files='cluster/ fsm/ hsm/'
-part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/...; }
+part race-core "all tests of cluster, fsm, hsm and internal, with the race detector" files='cluster/ fsm/ hsm/ internal/'
+part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/... ./internal/...; }
 part race-vault "all tests of vault and transport, with the race detector" files='vault/ transport/'
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
 part race-cmd "all tests of the commands, with the race detector" files='cmd/(conclave|internal)/'

@@ -94,7 +94,7 @@ func (n *node) succeeded(proof []byte) error {
 		return nil
 	}
 	why := fmt.Sprintf("node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. "+
-		"To let the machine join anew: move %s away, and give it a new token (%s)",
+		"To let the machine join again: move %s away, and give it a new token (%s)",
 		known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, suggest.Command("conclave node token %s", known.Node))
 	err = fmt.Errorf("%w: %s", datadir.ErrGivenUp, why)
 	n.fail(errors.Join(err, wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.GivenUpFile), []byte(why))))

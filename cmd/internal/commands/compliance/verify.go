@@ -174,7 +174,7 @@ func (v *verified) follow(export io.Reader, r Report, head proof.Checkpoint, end
 		return fmt.Errorf("the signer's certificate was revoked at leaf %d, before the report's checkpoint", revoked.Leaf)
 	default:
 		v.Warnings = append(v.Warnings, fmt.Sprintf("The maker's certificate was revoked on %s (%s). "+
-			"Whoever has its key could have signed this report after that.", plain.Day(revoked.Time.Time()), line(revoked.Reason)))
+			"Anyone who has its key could have signed this report after that.", plain.Day(revoked.Time.Time()), line(revoked.Reason)))
 	}
 	return nil
 }
