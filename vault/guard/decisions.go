@@ -91,6 +91,16 @@ func (d *decision) holds(s *fsm.State) bool {
 	return true
 }
 
+// dropOutdated removes the decisions that no longer hold. Each keeps the record of its key in memory, with all versions, and the slot
+// of an expired session or a former version may not be needed again for months.
+func (d *decisions) dropOutdated(s *fsm.State) {
+	for i := range d.slots {
+		if found := d.slots[i].Load(); found != nil && !found.holds(s) {
+			d.slots[i].CompareAndSwap(found, nil)
+		}
+	}
+}
+
 // audit looks whether a remembered permission would be given again. Tests have one.
 var audit func(*Guard, *fsm.State, Request)
 

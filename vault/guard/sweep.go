@@ -32,6 +32,7 @@ const (
 // returns when this node has applied it.
 func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Context, fsm.Command) error) error {
 	s := g.cfg.State()
+	g.decisions.dropOutdated(s)
 	recorded := g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.due(s, now) }, report)
 	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report), g.repay(ctx, (*loan).idled, report))
 }
