@@ -13,6 +13,7 @@ import (
 	"sort"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,6 +34,7 @@ var (
 // -bench Scale/join.
 func BenchmarkScale(b *testing.B) {
 	c := openLarge(b, cmp.Or(*scaleDir, b.TempDir()))
+	b.Run("destroy", c.destroy) // first, because it confirms the clocks
 	b.Run("create", c.createKeys)
 	b.Run("use", c.useKeys)
 	b.Run("restart-follower", func(b *testing.B) { c.restart(b, c.follower(b)) })
@@ -151,7 +153,38 @@ func (c *largeCluster) rotateMaster(b *testing.B) {
 	}
 }
 
-// erase destroys the former master, because a key cannot be destroyed within a day. Both make every node roll its storage key.
+// destroy lasts until every node has erased a key. The shortest waiting period is a day, so one run schedules the destruction, and a
+// run with the same -scale.dir more than a day later measures it. A cluster that was off for so long waits for `clock confirm`.
+func (c *largeCluster) destroy(b *testing.B) {
+	const name = "obsolete"
+	api := c.sdk(b, c.admin, c.addresses()...)
+	reply, err := api.GetKey(b.Context(), &vaultpb.GetKeyRequest{Name: name})
+	switch {
+	case kind.Of(err) == kind.NotFound:
+		c.admin.ok(b, "class", "create", name, "--from", fsm.ClassStandard, "--min-destroy-wait", "1d")
+		c.admin.ok(b, "key", "create", name, "--algorithm", "aes-256-gcm", "--class", name)
+		c.admin.ok(b, "key", "deactivate", name, "--reason", "a benchmark")
+		c.admin.ok(b, "key", "destroy", name, "--reason", "a benchmark")
+		b.Skip("the destruction is scheduled; leave the cluster off for more than a day")
+	case err != nil:
+		b.Fatal(err)
+	}
+	if v := reply.GetKey().GetVersions()[0]; v.GetState() != fsm.StateDestroyScheduled.String() || v.GetDestroyAt().AsTime().After(time.Now()) {
+		b.Skip("no destruction is due")
+	}
+	c.measure(b, c.nodes, func() {
+		c.command(b, c.admin, "clock", "confirm", "--reason", "a benchmark")
+		eventually(b, scalePatience, "every node has erased the key", func() error {
+			reply, err := api.GetKey(b.Context(), &vaultpb.GetKeyRequest{Name: name})
+			if state := reply.GetKey().GetState(); err == nil && state != fsm.StateDestroyed.String() {
+				return fmt.Errorf("it is %s", state)
+			}
+			return err
+		})
+	})
+}
+
+// erase destroys the former master. Like a key's destruction, this makes every node roll its storage key.
 func (c *largeCluster) erase(b *testing.B) {
 	if step := c.admin.field(b, "rotation.step", "status"); fsm.Step(step) != fsm.StepBackup {
 		b.Fatal("there is nothing to erase: select rotate-master too")

@@ -55,8 +55,11 @@ func openLarge(b *testing.B, dir string) *largeCluster {
 		c.awaitState(b, n)
 	}
 	c.command(b, c.admin, c.withCustodians("unseal")...)
-	_, err = c.sdk(b, c.admin, c.addresses()...).CreateKey(b.Context(), &vaultpb.CreateKeyRequest{Name: probeKey, Algorithm: "ed25519"})
-	if err != nil && kind.Of(err) != kind.AlreadyExists {
+	api := c.sdk(b, c.admin, c.addresses()...)
+	if _, err = api.GetKey(b.Context(), &vaultpb.GetKeyRequest{Name: probeKey}); kind.Of(err) == kind.NotFound {
+		_, err = api.CreateKey(b.Context(), &vaultpb.CreateKeyRequest{Name: probeKey, Algorithm: "ed25519"})
+	}
+	if err != nil {
 		b.Fatal(err)
 	}
 	return c
