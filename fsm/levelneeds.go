@@ -106,11 +106,12 @@ func needOfValue(v reflect.Value) (n need) {
 			n = n.or(needOfValue(v.Index(i)))
 		}
 	default:
-		for f, value := range v.Fields() {
+		for _, f := range levelledFields(v.Type()) {
+			value := v.Field(f.index)
 			if value.IsZero() || value.Kind() == reflect.Slice && value.Len() == 0 { // it is not encoded
 				continue
 			}
-			n = n.or(need{fieldLevel(f), v.Type().Name() + "." + f.Name}).or(needOfValue(value))
+			n = n.or(f.need).or(needOfValue(value))
 		}
 	}
 	return n
@@ -125,23 +126,33 @@ func fieldLevel(f reflect.StructField) uint32 {
 	return uint32(must(strconv.ParseUint(tag, 10, 32)))
 }
 
-// levelTypes caches hasLevels, so that a command without such fields costs one lookup.
+// levelledField is a field that declares a level, or contains one that does.
+type levelledField struct {
+	index int
+	need  need
+}
+
+// levelTypes caches levelledFields, so that a command without such fields costs one lookup.
 var levelTypes sync.Map
 
-// hasLevels reports whether a type has a field that declares a level, at any depth. No stored type contains itself.
-func hasLevels(t reflect.Type) bool {
-	if has, known := levelTypes.Load(t); known {
-		return has.(bool)
+// hasLevels reports whether a type has a field that declares a level, at any depth.
+func hasLevels(t reflect.Type) bool { return len(levelledFields(t)) > 0 }
+
+// levelledFields returns those of a struct, or of the struct in a pointer, slice or array. No stored type contains itself.
+func levelledFields(t reflect.Type) (fields []levelledField) {
+	if cached, known := levelTypes.Load(t); known {
+		return cached.([]levelledField)
 	}
-	has := false
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array:
-		has = hasLevels(t.Elem())
+		fields = levelledFields(t.Elem())
 	case reflect.Struct:
 		for f := range t.Fields() {
-			has = has || fieldLevel(f) != 0 || hasLevels(f.Type)
+			if level := fieldLevel(f); level != 0 || hasLevels(f.Type) {
+				fields = append(fields, levelledField{f.Index[0], need{level, t.Name() + "." + f.Name}})
+			}
 		}
 	}
-	levelTypes.Store(t, has)
-	return has
+	levelTypes.Store(t, fields)
+	return fields
 }

@@ -77,19 +77,19 @@ func openShown(dataDir, clusterID, id string, key hsm.Token) (*shown, error) {
 // that was signed while the clocks were ahead begins later than the one that takes its place. The files are written after
 // that: they matter at the next start, and to people on this machine.
 func (s *shown) follow(own fsm.Node, by fsm.Authority, index uint64) error {
+	before := s.now.Load()
+	chain := append(slices.Clone(by.Links), own.Certificate)
+	slices.Reverse(chain) // each vouches for the one before it (RFC 8446 §4.4.2)
+	same := slices.EqualFunc(chain, before.Certificate, bytes.Equal)
+	if s.kept && same { // before any parsing, because this runs after every write
+		return nil
+	}
 	next, err := x509.ParseCertificate(own.Certificate)
 	if err != nil {
 		return nil // there is none yet
 	}
-	before := s.now.Load()
 	now, err := x509.ParseCertificate(before.Certificate[0])
 	if err == nil && !selfSigned(now) && index < s.index && next.NotBefore.Before(now.NotBefore) {
-		return nil
-	}
-	chain := append(slices.Clone(by.Links), own.Certificate)
-	slices.Reverse(chain) // each vouches for the one before it (RFC 8446 §4.4.2)
-	same := slices.EqualFunc(chain, before.Certificate, bytes.Equal)
-	if s.kept && same {
 		return nil
 	}
 	if !same {
