@@ -18,6 +18,7 @@ import (
 	"crypto/subtle"
 	"encoding/binary"
 	"errors"
+	"hash"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -61,7 +62,7 @@ type Key struct {
 	sealing atomic.Pointer[subkey]
 	opening sync.Map // [saltSize]byte to *subkey; only those that have opened a record, so damaged bytes cannot fill it
 	masking cipher.Block
-	tagging func() []byte
+	tagging sync.Pool // of keyed HMACs, because keying one costs more than a tag does
 }
 
 type subkey struct {
@@ -76,7 +77,8 @@ type subkey struct {
 func New(secret [Size]byte) *Key {
 	k := &Key{derive: deriverOf(secret)}
 	tagging := k.derive("tag", nil)
-	k.masking, k.tagging = must(aes.NewCipher(k.derive("mask", nil))), func() []byte { return tagging }
+	k.masking = must(aes.NewCipher(k.derive("mask", nil)))
+	k.tagging.New = func() any { return hmac.New(sha256.New, tagging) } // sync.Pool prescribes the type
 	return k
 }
 
@@ -186,7 +188,9 @@ func (k *Key) Unmask(position uint64, h [32]byte) [32]byte {
 
 // Tag stands for a name in an index: equal names have equal tags, and nobody can confirm a guess without the key.
 func (k *Key) Tag(name string) uint64 {
-	mac := hmac.New(sha256.New, k.tagging())
+	mac := k.tagging.Get().(hash.Hash)
+	defer k.tagging.Put(mac)
+	mac.Reset()
 	_, _ = mac.Write([]byte(name)) // a hash does not fail
 	return binary.BigEndian.Uint64(mac.Sum(nil))
 }

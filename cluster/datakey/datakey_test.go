@@ -113,3 +113,13 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+// Tags are stored in indexes, so they must never change. The value is from Python's hmac module.
+func TestATagDoesNotDependOnEarlierOnes(t *testing.T) {
+	k := New([Size]byte{1})
+	for i := range 3 {
+		if tag := k.Tag("a"); tag != 0x9fe3f3cdf7a8bc86 {
+			t.Errorf("call %d: the tag is %#x", i, tag)
+		}
+	}
+}
