@@ -169,7 +169,8 @@ func (c *largeCluster) destroy(b *testing.B) {
 	case err != nil:
 		b.Fatal(err)
 	}
-	if v := reply.GetKey().GetVersions()[0]; v.GetState() != fsm.StateDestroyScheduled.String() || v.GetDestroyAt().AsTime().After(time.Now()) {
+	v := reply.GetKey().GetVersions()[0]
+	if v.GetState() != fsm.StateDestroyScheduled.String() || v.GetDestroyAt().AsTime().After(time.Now()) {
 		b.Skip("no destruction is due")
 	}
 	c.measure(b, c.nodes, func() {
