@@ -42,12 +42,13 @@ var (
 	searches = []string{
 		"grant list", "status -o json", "key list --class critical", "key list --label team=none", "key dependants --old",
 		"log list --action key.suspend", "who-can encrypt *", "/keys?q=nothing", "/keys?sort=-last-used",
+		"/log.csv?action=key.suspend", // the whole log exceeds the limits of a download
 	}
 	// wholeReads have an answer that covers the catalog or the log.
 	wholeReads = []string{
 		"export", "key list", "log list", "log export --out $OUT", "log verify", "report inventory",
 		"report inventory -o json", "report inventory --csv", "report access",
-		"report compliance --profile pci-dss-4 --out $OUT", "backup save $OUT", "/keys.csv", "/log.csv",
+		"report compliance --profile pci-dss-4 --out $OUT", "backup save $OUT", "/keys.csv",
 	}
 )
 
