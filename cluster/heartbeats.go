@@ -12,7 +12,7 @@ var errNoHeartbeat = errors.New("the follower has not answered within the heartb
 
 // heartbeats gives a leader across sites more time than raft's LeaderLeaseTimeout, which is fixed when raft starts and is about one round
 // trip there. It sends raft's heartbeats in the background, and reports success while the follower has answered within Timers.Heartbeat.
-// A new leader gets the same help while a follower's disk may still be busy with the election.
+// A new leader gets the same help while it opens connections, and while a follower's disk may still be busy with the election.
 //
 // Raft uses these answers only to decide when to step down, and for VerifyLeader. Neither commits, nor leases, nor ReadIndex rest on them.
 type heartbeats struct {
@@ -37,7 +37,9 @@ func (h *heartbeats) AppendEntries(
 ) error {
 	timers, c := h.timers(), h.contact(id, q.Term)
 	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
-	if !heartbeat(q) || !timers.acrossSites() && !settling {
+	// Each end of a new connection may wait one Heartbeat for a silent member's word on the other end: see inquire.
+	connecting := time.Since(c.began) < 2*timers.Heartbeat
+	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
 		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
 	}
 	h.mu.Lock()
