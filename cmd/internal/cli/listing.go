@@ -106,6 +106,9 @@ func (l *Listing) End(rest any, notes []string) error {
 	for _, note := range notes {
 		l.env.Say("%s", OneLine(note))
 	}
+	if l.table != nil && l.table.cut {
+		l.env.Say("rows were cut to fit the terminal; -o wide and --csv show everything")
+	}
 	return err
 }
 

@@ -286,7 +286,7 @@ func objects(items []any) []Object {
 }
 
 // report is the one place that prints errors: what, why, and the next command.
-func (e *Env) report(cmd *cobra.Command, err error) {
+func (e *Env) report(cmd *cobra.Command, err error, interrupted bool) {
 	what := strings.TrimPrefix(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()), " ")
 	text := "conclave: "
 	if what != "" {
@@ -306,7 +306,11 @@ func (e *Env) report(cmd *cobra.Command, err error) {
 	if !e.started {
 		e.Say("  usage: %s", call(cmd))
 	}
-	if try := e.next(cmd, err); try != "" {
+	unanswered := kind.Of(err) == kind.Unavailable || kind.Of(err) == kind.Deadline
+	resumable := known[kind.MetaTry] != "" || known[kind.MetaRequest] != "" || known[client.MetaRequestID] != ""
+	if interrupted && unanswered && !resumable { // the usual advice would blame the cluster
+		e.Say("  the command was interrupted, so any output is incomplete")
+	} else if try := e.next(cmd, err); try != "" {
 		e.Say("  try: %s", here.hint(e.named(cmd, try)))
 	}
 }

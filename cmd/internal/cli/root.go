@@ -65,7 +65,7 @@ func Run(ctx context.Context, d Deps, args []string) int {
 	if !env.started && kind.Of(err) != kind.InvalidArgument { // refused before any command ran: flags, arguments
 		err = kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
-	env.report(cmd, err)
+	env.report(cmd, err, errors.Is(ctx.Err(), context.Canceled))
 	return kind.ExitCode(err)
 }
 

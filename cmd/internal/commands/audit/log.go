@@ -293,8 +293,8 @@ func wholeSubject(ctx context.Context, list eventLister, name string) (string, e
 	}
 	switch len(found) {
 	case 0:
-		return "", kind.New(kind.NotFound, fmt.Sprintf("no event has the subject %q; events about a person have the certificate as their "+
-			"subject", name),
+		return "", kind.New(kind.NotFound, fmt.Sprintf("no event has the subject %q; give a key's whole name, not its folder; "+
+			"events about a person have the certificate as their subject", name),
 			map[string]string{kind.MetaTry: "conclave log list -o wide, with --action certificate. for people's certificates, " +
 				"or --actor NAME for what they did"})
 	case 1:

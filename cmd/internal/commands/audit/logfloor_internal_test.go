@@ -32,7 +32,7 @@ func TestOneNodeDoesNotShortenAVerification(t *testing.T) {
 			{head: &vaultpb.TreeHead{Node: "n1", Size: 10, Root: root[:]}, page: page},
 			{head: &vaultpb.TreeHead{Node: "n2", Size: 10, Root: root[:], Floor: floor}},
 		}}
-		if err := errors.Join(v.begin(), v.run(t.Context(), func(_, _ uint64) {})); (err != nil) != damaged {
+		if err := errors.Join(v.begin(), v.run(t.Context())); (err != nil) != damaged {
 			t.Errorf("damaged %t: %v", damaged, err)
 		}
 	}

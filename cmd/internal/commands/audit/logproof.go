@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -389,16 +388,12 @@ func verifiedFile(e *cli.Env, path, from, keysFile string, uncounted bool) (proo
 	if err != nil {
 		return proof.Report{}, err
 	}
+	in, err := cli.OpenInput(e.Ctx, e, path)
+	if err != nil {
+		return proof.Report{}, err
+	}
+	defer in.Close()
 	return terminal.Await(e.Ctx, func() (proof.Report, error) {
-		in := e.Deps.Stdin
-		if path != cli.StandardStream {
-			f, err := os.Open(path)
-			if err != nil {
-				return proof.Report{}, cli.BadArgument(fmt.Sprintf("reading the export: %v", err), "")
-			}
-			defer f.Close()
-			in = f
-		}
 		report, err := proof.Verify(in, note, trust)
 		if err != nil && report.Former {
 			err = formerError{err}

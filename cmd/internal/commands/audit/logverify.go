@@ -6,23 +6,19 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/sumdb/tlog"
-	"golang.org/x/term"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
-
-// progressEvery is after how many leaves a terminal hears how far the verification is.
-const progressEvery = 10000
 
 const keysHelp = "`file` with node keys to trust (from conclave log keys), in addition to those certified by the cluster's CA"
 
@@ -131,26 +127,13 @@ func verifyLog(e *cli.Env, ctx context.Context, c *client.Client, allowMissing b
 		return nil, err
 	}
 	sayFloor(e, v.floor)
-	if err := v.run(ctx, sayLeaves(e)); err != nil {
+	if err := v.run(ctx); err != nil {
 		return nil, err
 	}
 	if len(v.copies) == 0 {
 		return nil, kind.New(kind.Unavailable, "every node became unreachable while its log was read", nil)
 	}
 	return v.result(), nil
-}
-
-// sayLeaves reports on stderr if that is a terminal; a log file or a script is spared.
-func sayLeaves(e *cli.Env) func(leaf, of uint64) {
-	f, ok := e.Deps.Stderr.(*os.File)
-	if !ok || !term.IsTerminal(int(f.Fd())) {
-		return func(uint64, uint64) {}
-	}
-	return func(leaf, of uint64) {
-		if leaf > 0 && leaf%progressEvery == 0 {
-			e.Say("%d of %d leaves", leaf, of)
-		}
-	}
 }
 
 // verification compares the copies of the log that nodes hold.
@@ -179,13 +162,15 @@ func (v *verification) miss(node, reason string) error {
 	return nil
 }
 
-func (v *verification) run(ctx context.Context, progress func(leaf, of uint64)) error {
+func (v *verification) run(ctx context.Context) error {
 	if err := v.reach(ctx); err != nil {
 		return err
 	}
 	size := v.size()
+	meter := progress.Start(ctx, int64(size-v.floor.GetLeaf()), "events")
+	defer meter.End()
 	for leaf := v.floor.GetLeaf(); leaf < size; leaf++ {
-		progress(leaf, size)
+		meter.Add(1)
 		if err := v.compare(ctx, leaf); err != nil {
 			return err
 		}
@@ -215,6 +200,9 @@ func (v *verification) compare(ctx context.Context, leaf uint64) error {
 			continue
 		}
 		hash, err := c.next(ctx, v.client, leaf)
+		if errors.Is(ctx.Err(), context.Canceled) { // Ctrl-C is no reason to count a node as missing
+			return ctx.Err()
+		}
 		if kind.Of(err) == kind.Unavailable || kind.Of(err) == kind.Deadline {
 			if err := v.miss(c.head.GetNode(), err.Error()); err != nil {
 				return err

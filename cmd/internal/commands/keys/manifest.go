@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -58,7 +61,12 @@ func printManifest(e *cli.Env, m reconcile.Manifest, sections cli.Object) (err e
 		}
 	}
 	all = append(all, head...)
+	meter := progress.Start(e.Ctx, int64(len(m.Keys)), "keys encoded")
+	defer meter.End()
 	for one := range slices.Chunk(m.Keys, 1) { // the encoder holds some 30 KiB for each key of a document
+		if errors.Is(e.Ctx.Err(), context.Canceled) {
+			return e.Ctx.Err()
+		}
 		o, err := cli.DocumentOf(reconcile.Manifest{Keys: one})
 		if err != nil {
 			return err
@@ -68,6 +76,7 @@ func printManifest(e *cli.Env, m reconcile.Manifest, sections cli.Object) (err e
 			return err
 		}
 		all = append(all, text[len(head):]...)
+		meter.Add(1)
 	}
 	return e.WriteExact(string(all))
 }
