@@ -66,6 +66,7 @@ if [ -n "$containers" ]; then
   if [ -n "$why" ]; then
     echo "== in containers: NOT RUN: $why"
   else
+    ./scripts/build.sh "$work/static" # a first compilation can outlast the time that the engine gets
     campaign containers -containers "$PWD" -length "${CHAOS_CONTAINER_SECONDS:-45}s" -calm 20
   fi
 else

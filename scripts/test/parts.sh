@@ -269,6 +269,7 @@ part_compose() {
     return 0
   fi
   docker compose version >/dev/null 2>&1 || ./scripts/packages.sh install docker-compose
+  ./scripts/build.sh "$work/static" # a first compilation can outlast the time that the test gives a command
   gotest -count=1 -v ./cmd/e2e/compose/... 2>&1 | tee "$log" && grep -q '^--- PASS: TestContainers ' "$log" ||
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
