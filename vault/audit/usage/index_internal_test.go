@@ -248,7 +248,9 @@ func TestTheSummaryAgreesWithAFullScan(t *testing.T) {
 				case 2:
 					n.archive()
 				case 3: // a full log
+					n.mu.Lock() // the writer is idle, and takes this lock before it looks at the size again
 					n.cfg.MaxBytes = 1
+					n.mu.Unlock()
 					n.pass(time.Second)
 					if n.traffic(r); lossy && r.IntN(2) == 0 {
 						n.crash()
