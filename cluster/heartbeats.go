@@ -38,7 +38,8 @@ func (h *heartbeats) AppendEntries(
 	timers, c := h.timers(), h.contact(id, q.Term)
 	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
 	// Each end of a new connection may wait one Heartbeat for a silent member's word on the other end: see inquire.
-	connecting := time.Since(c.began) < 2*timers.Heartbeat
+	// On a link that is too long for the timers, help would only make leases and alerts come and go.
+	connecting := time.Since(c.began) < 2*timers.Heartbeat && h.node.links.roundTrip(nodeOf(id)) <= Distant
 	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
 		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
 	}
