@@ -39,7 +39,7 @@ func rollingUpgrade(t *testing.T, release releases.Release) {
 			u.thereAndBack()
 			u.nodeByNode()
 			u.raise()
-			u.startTheReleaseAgain()
+			u.startTheReleaseAgain(hsm)
 
 			u.load.stop()
 			u.load.kept(u.load.written)
@@ -167,7 +167,7 @@ func (u *upgrade) raise() {
 
 // startTheReleaseAgain makes the mistake of a rollback after the raise. Here the raise is in the node's snapshots. TestRunbooks in
 // cmd/e2e has it in the log. If there was no level to raise, the rollback must still work.
-func (u *upgrade) startTheReleaseAgain() {
+func (u *upgrade) startTheReleaseAgain(hsm string) {
 	n := u.nodes[0]
 	u.snapshotAfter(n, u.applied())
 	if u.sameLevel() {
@@ -179,7 +179,11 @@ func (u *upgrade) startTheReleaseAgain() {
 	u.restartable(n)
 	n.server.stop(u.t)
 	u.start(n, u.old, "")
-	n.server.refuses(u.t, "upgrade this node")
+	refusal := "upgrade this node"
+	if u.release.Level == 1 && hsm == "soft" { // 0.2 stops earlier, at the keystore that now has a post-quantum seed
+		refusal = "keystore format 3, this release reads 1"
+	}
+	n.server.refuses(u.t, refusal)
 	u.start(n, u.new, "")
 	u.serving()
 	u.check("the release refused a raised directory, and the new program took it back", fsm.FeatureLevel)
