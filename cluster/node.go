@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
@@ -55,6 +56,7 @@ type Node struct {
 	transport atomic.Pointer[raftTransport]
 	transfer  transfer
 	throttle  throttle
+	writing   *semaphore.Weighted // see writeSlots
 	elections elections
 	parts     parts
 
@@ -100,6 +102,7 @@ func New(cfg Config) (*Node, error) {
 	n.members, n.teller = &membership{node: n, vouched: newVouching(), strangers: newVouching(), asking: make(chan struct{}, maxAsking)}, newTeller(n)
 	n.control, n.bulk = newPool(n.dialNode, n.connectTime), newPool(n.dialNode, n.connectTime)
 	n.links, n.throttle.node = newLinks(n), n
+	n.writing = semaphore.NewWeighted(writeSlots * slotShares)
 	n.reads, n.confirms = newFlight(n.stopped, n.askReadIndex), newFlight(n.stopped, n.confirm)
 	n.self = serverID(cfg.ID, n.identity.self())
 	if err := n.open(); err != nil {

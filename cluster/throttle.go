@@ -69,9 +69,13 @@ type receipt struct {
 	size int
 }
 
-// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on. A leader calls it before
-// Propose for writes that can wait, never for a restriction, and calls done when the write has ended. The only error is that of ctx.
+// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on.
+// Within one site, it delays the write until a slot is free. A leader calls it before Propose for writes that can wait,
+// never for a restriction, and calls done when the write has ended. The only error is that of ctx.
 func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) {
+	if n.links.longest() <= Distant {
+		return n.takeWriteSlot(ctx)
+	}
 	t := &n.throttle
 	w := &throttled{size: size, admitted: make(chan struct{})}
 	limit := maxLargeDelay

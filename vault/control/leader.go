@@ -22,7 +22,7 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 	if asked.canWait(e.Command) { // before every check, because the caller may lose their rights meanwhile
 		done, err := p.Proposer.Throttle(ctx, len(asked.Entry))
 		if err != nil {
-			return fsm.Result{}, fmt.Errorf("%w: writes are slowed until a distant node has caught up: %w", ErrUnavailable, err)
+			return fsm.Result{}, fmt.Errorf("%w: writes are slowed by a busy leader or a distant node: %w", ErrUnavailable, err)
 		}
 		defer done()
 	}

@@ -14,8 +14,8 @@ import (
 type Proposer interface {
 	// Propose commits an entry; on the leader only. The response is what the state machine returned.
 	Propose(ctx context.Context, entry []byte) (response any, err error)
-	// Throttle delays a write of so many bytes while a serving node is falling behind, for ten seconds at most. The caller calls done
-	// when the write has ended. The only error is that of ctx.
+	// Throttle delays a write of so many bytes while the leader is busy or a serving node is falling behind, for ten
+	// seconds at most. The caller calls done when the write has ended. The only error is that of ctx.
 	Throttle(ctx context.Context, size int) (done func(), err error)
 	// Forward hands a proposal to the leader's handler (Plane.HandlePeer), wherever the leader is.
 	Forward(ctx context.Context, kind string, payload []byte) ([]byte, error)
