@@ -247,6 +247,9 @@ func TestALostAnswerAndARoll(t *testing.T) {
 				w.propose(leader, "set a")
 				w.propose(leader, "set b")
 				through := w.propose(leader, "set c")
+				// The leader's message to the follower must stall before the last entry exists. It could otherwise carry
+				// that entry without its commit, and the follower would have nothing more to store.
+				synctest.Wait()
 				snapped, proceed, stored := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 				d.at(func(id cluster.NodeID, what string) error {
 					if id == leader.id && what == "set conclave/cut" {
@@ -266,7 +269,13 @@ func TestALostAnswerAndARoll(t *testing.T) {
 				last := w.propose(leader, "set d")
 				for follower.reg.applied() < last {
 					w.net.Heal()
-					<-stored
+					select {
+					case <-stored:
+					case <-time.After(time.Minute):
+						d.at(func(cluster.NodeID, string) error { return nil })
+						close(proceed)
+						t.Fatalf("the follower stores no more entries, and has applied %d of %d", follower.reg.applied(), last)
+					}
 					synctest.Wait()
 				}
 				d.at(func(cluster.NodeID, string) error { return nil })
