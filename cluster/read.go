@@ -35,8 +35,12 @@ func (n *Node) askReadIndex(ctx context.Context) (index uint64, err error) {
 		} else {
 			index, err = ask[uint64](ctx, n, n.control, leader, methodReadIndex, nothing{})
 		}
-		if errors.Is(err, errReplaced) {
-			return ErrNotLeader // a question may be asked twice
+		// A read changes nothing, so onLeader may repeat one that was interrupted.
+		switch {
+		case errors.Is(err, errReplaced):
+			return ErrNotLeader
+		case errors.Is(err, ErrUnreachable) && errors.Is(err, ErrOutcomeUnknown):
+			return &UnreachableError{leader, errNoConnection}
 		}
 		return err
 	})

@@ -183,7 +183,10 @@ func (l *Leases) suspect(misses int, err error) {
 		l.log.Debug("lease not renewed", "err", err)
 	}
 	leader, known := l.node.Leader()
-	if misses > 0 && misses%2 == 0 && known && errors.Is(err, ErrOutcomeUnknown) {
+	if !known || leader != l.granter {
+		return // a miss says nothing about the connection to a leader that was elected meanwhile
+	}
+	if misses > 0 && misses%2 == 0 && errors.Is(err, ErrOutcomeUnknown) {
 		l.node.control.drop(leader)
 	}
 }
