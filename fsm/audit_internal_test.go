@@ -51,3 +51,14 @@ func WithoutAudit(b *testing.B) {
 	audit = nil
 	b.Cleanup(func() { audit = was })
 }
+
+// AfterEachCommand calls f with the number of keys after each command that succeeds. The test must not be parallel.
+func AfterEachCommand(t *testing.T, f func(keys int)) {
+	t.Helper()
+	was := audit
+	audit = func(x *execution) {
+		was(x)
+		f(x.state.keys.Len())
+	}
+	t.Cleanup(func() { audit = was })
+}

@@ -47,6 +47,7 @@ func BenchmarkApply(b *testing.B) {
 
 // BenchmarkRehearse measures the leader's preview of a creation, and of a command that scans the catalog.
 func BenchmarkRehearse(b *testing.B) {
+	fsm.WithoutAudit(b)
 	for _, keys := range []int{5_000, 25_000} {
 		s := cluster(b, true)
 		for _, data := range creates(b, s, keys) {
@@ -66,7 +67,7 @@ func BenchmarkRehearse(b *testing.B) {
 			}
 			b.Run(fmt.Sprintf("%s/keys=%d", fsm.ActionOf(c), keys), func(b *testing.B) {
 				for b.Loop() {
-					state.Rehearse(e)
+					s.m.Publish().Rehearse(e) // the first of a batch, which has no copy to share
 				}
 			})
 		}

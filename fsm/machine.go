@@ -112,25 +112,19 @@ func (s *State) Preview(e Entry) (r Result, logged bool) {
 	return r, len(x.events) > 0
 }
 
-// Rehearse runs a stamped entry on a copy, only so that a panic happens before the entry is in the log. To keep the cost independent of
-// the catalog's size, a scan visits at most sampledKeys keys, and expired requests stay. The result may be wrong, so there is none.
-func (s *State) Rehearse(e Entry) {
-	x := s.scratch(e)
-	x.state.sampled = true
-	x.run()
-}
-
-// sampledKeys takes less time to scan than an entry takes to commit.
-const sampledKeys = 4096
-
 // scratch prepares an entry for a copy of a published state.
 func (s *State) scratch(e Entry) *execution {
 	s.copying.Lock()
 	next := s.copy()
 	s.copying.Unlock()
-	next.applied++
-	next.advance(e.Time)
-	return &execution{state: next, entry: e, deed: DeedOf(e.Command), index: next.applied}
+	return next.prepareNext(e)
+}
+
+// prepareNext prepares an entry at the next index of a state that only the caller uses.
+func (s *State) prepareNext(e Entry) *execution {
+	s.applied++
+	s.advance(e.Time)
+	return &execution{state: s, entry: e, deed: DeedOf(e.Command), index: s.applied}
 }
 
 // Restore replaces everything by a snapshot, verified first, and publishes it. On an error nothing has changed.

@@ -93,6 +93,7 @@ type State struct {
 	parts      *keyParts                   // shared with the other states of the machine
 	holding    *atomic.Pointer[holdAnswer] // see HeldSince
 	sampled    bool                        // see Rehearse
+	rehearsed  atomic.Pointer[State]       // see rehearseCreation
 	digestOnce sync.Once
 	copying    sync.Mutex // of Preview: copying marks both trees
 	digest     [32]byte
