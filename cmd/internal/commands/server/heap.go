@@ -10,6 +10,9 @@ import (
 const (
 	// leastGoal is the size to which a small heap may grow, in bytes.
 	leastGoal = 96 << 20
+	// leastGrowth is how much a heap of medium size may grow, in bytes. With 100,000 keys, leastPercent alone would
+	// save about 30 MiB, and need twice as many collections.
+	leastGrowth = 64 << 20
 	// A large heap may grow by leastPercent. Collecting sooner would take more of the processor than key operations do.
 	leastPercent, mostPercent = 25, 400
 )
@@ -31,5 +34,6 @@ func adjustHeap(struct{}) {
 }
 
 func heapPercent(live uint64) int {
-	return int(min(max(100*leastGoal/max(live, 1), 100+leastPercent), 100+mostPercent)) - 100
+	goal := max(leastGoal, live+leastGrowth)
+	return int(min(max(100*goal/max(live, 1), 100+leastPercent), 100+mostPercent)) - 100
 }
