@@ -241,7 +241,7 @@ func (x *index) save() error {
 	if len(cells) == 0 && p.Head == x.store.state.Progress.Head && slices.Equal(p.Gaps, x.store.state.Progress.Gaps) {
 		return nil
 	}
-	changes := histories{}
+	changes := make(histories, len(cells))
 	for c, uses := range cells {
 		changes.addCell(c, *uses)
 	}

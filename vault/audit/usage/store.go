@@ -41,7 +41,7 @@ const (
 var errDamaged = errors.New("the usage summary is damaged")
 
 // storeEncoding keeps nanoseconds. Its options are constant and valid.
-var storeEncoding, _ = cbor.EncOptions{Time: cbor.TimeRFC3339NanoUTC}.EncMode()
+var storeEncoding, _ = cbor.EncOptions{Time: cbor.TimeRFC3339NanoUTC}.UserBufferEncMode()
 
 // storeState is written with every transaction.
 type storeState struct {
@@ -58,6 +58,7 @@ type storeState struct {
 type chunk struct {
 	key     []byte
 	changes []history
+	targets [][]byte // the key of each change's history, which is kept because it costs two HMACs
 }
 
 // store is the summary's file. It is for one goroutine at a time.
@@ -73,6 +74,10 @@ type store struct {
 	queue      []chunk
 	spansSaved uint64 // the file has the spans of the records below it; 0: those that it has are void
 	evictFrom  []byte
+
+	// These buffers are reused for every entry, since a save reads and writes tens of thousands.
+	encoded         bytes.Buffer
+	opened, binding []byte
 }
 
 func numbered(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefix}, n) }
@@ -83,6 +88,12 @@ func (s *store) keyPrefix(keyID string) []byte {
 
 func (s *store) historyKey(v Version) []byte {
 	return binary.BigEndian.AppendUint64(s.keyPrefix(v.KeyID), s.key.Tag("usage "+strconv.Itoa(int(v.Version))+" of "+v.KeyID))
+}
+
+// boundTo returns the associated data of an entry's seal. The result is valid until the next call.
+func (s *store) boundTo(key []byte) []byte {
+	s.binding = append(append(s.binding[:0], storeFormat...), key...)
+	return s.binding
 }
 
 func shardOf(key []byte) uint64 { return binary.BigEndian.Uint64(key[1:]) >> (64 - shardBits) }
@@ -155,8 +166,14 @@ func (s *store) load(tx *bbolt.Tx) (spans []span, err error) {
 		case historyPrefix:
 			s.shards[shardOf(k)] ^= own
 		case chunkPrefix:
-			s.queue = append(s.queue, chunk{key: bytes.Clone(k)})
-			return s.decode(k, v, &s.queue[len(s.queue)-1].changes)
+			next := chunk{key: bytes.Clone(k)}
+			if err := s.decode(k, v, &next.changes); err != nil {
+				return err
+			}
+			for _, h := range next.changes {
+				next.targets = append(next.targets, s.historyKey(h.Of))
+			}
+			s.queue = append(s.queue, next)
 		case spanPrefix:
 			spans = append(spans, span{})
 			return s.decode(k, v, &spans[len(spans)-1])
@@ -192,8 +209,9 @@ func (s *store) close() error {
 
 // decode takes a pointer to any of the stored types.
 func (s *store) decode(key, value []byte, into any) error {
-	plain, err := s.key.Open(nil, value, append([]byte(storeFormat), key...))
+	plain, err := s.key.Open(s.opened[:0], value, s.boundTo(key))
 	if err == nil {
+		s.opened = plain
 		err = cbor.Unmarshal(plain, into)
 	}
 	if err != nil {
@@ -205,21 +223,25 @@ func (s *store) decode(key, value []byte, into any) error {
 // change is a transaction, with what the store remembers if it commits.
 type change struct {
 	*bbolt.Bucket
-	key    *datakey.Key
+	store  *store
 	state  storeState
 	shards map[uint64]uint64
 	err    error // the first one
 }
 
 // set writes any of the stored types; nil deletes the entry.
-func (c *change) set(key []byte, value any) {
+func (c *change) set(key []byte, value any) { c.replace(key, c.Get(key), value) }
+
+// replace is set for a caller that has already read the entry's old value.
+func (c *change) replace(key, old []byte, value any) {
 	var sealed []byte
-	old := c.Get(key)
 	if value == nil {
 		c.err = cmp.Or(c.err, c.Delete(key))
 	} else {
-		plain, err := storeEncoding.Marshal(value)
-		sealed = c.key.Seal(nil, plain, append([]byte(storeFormat), key...))
+		plain := &c.store.encoded
+		plain.Reset()
+		err := storeEncoding.MarshalToBuffer(value, plain)
+		sealed = c.store.key.Seal(make([]byte, 0, plain.Len()+datakey.Overhead), plain.Bytes(), c.store.boundTo(key))
 		c.err = cmp.Or(c.err, err, c.Put(key, sealed))
 	}
 	difference := digestOf(key, old) ^ digestOf(key, sealed)
@@ -233,7 +255,7 @@ func (c *change) set(key []byte, value any) {
 }
 
 func (s *store) update(work func(*change) error) error {
-	c := &change{key: s.key, state: s.state, shards: map[uint64]uint64{}}
+	c := &change{store: s, state: s.state, shards: map[uint64]uint64{}}
 	err := s.guarded(func() error {
 		return s.db.Update(func(tx *bbolt.Tx) (err error) {
 			if c.Bucket, err = tx.CreateBucketIfNotExists([]byte(storeFormat)); err != nil {
@@ -254,23 +276,36 @@ func (s *store) update(work func(*change) error) error {
 	return nil
 }
 
+// chunksOf divides changes in the order of the file, so that the histories of one chunk share their pages.
+func (s *store) chunksOf(changes histories) (chunks []chunk) {
+	type keyed struct {
+		history
+		target []byte
+	}
+	all := make([]keyed, 0, len(changes))
+	for v, lines := range changes {
+		all = append(all, keyed{history{Of: v, Lines: lines}, s.historyKey(v)})
+	}
+	slices.SortFunc(all, func(a, b keyed) int { return bytes.Compare(a.target, b.target) })
+	for part := range slices.Chunk(all, chunkVersions) {
+		next := chunk{changes: make([]history, len(part)), targets: make([][]byte, len(part))}
+		for i, k := range part {
+			next.changes[i], next.targets[i] = k.history, k.target
+		}
+		chunks = append(chunks, next)
+	}
+	return chunks
+}
+
 // stage queues changes, writes new spans, and deletes the spans whose records are all below oldest.
 func (s *store) stage(p progress, changes histories, spans []span, oldest uint64) error {
-	byKey := make(map[string]Version, len(changes))
-	for v := range changes {
-		byKey[string(s.historyKey(v))] = v
-	}
-	queue := s.queue
+	chunks := s.chunksOf(changes)
 	err := s.update(func(c *change) error {
 		c.state.Progress = p
-		for keys := range slices.Chunk(slices.Sorted(maps.Keys(byKey)), chunkVersions) { // neighbours share their pages
+		for i := range chunks {
 			c.state.Chunks++
-			next := chunk{key: numbered(chunkPrefix, c.state.Chunks)}
-			for _, k := range keys {
-				next.changes = append(next.changes, history{Of: byKey[k], Lines: changes[byKey[k]]})
-			}
-			c.set(next.key, next.changes)
-			queue = append(queue, next)
+			chunks[i].key = numbered(chunkPrefix, c.state.Chunks)
+			c.set(chunks[i].key, chunks[i].changes)
 		}
 		var void [][]byte
 		cursor := c.Cursor()
@@ -289,7 +324,7 @@ func (s *store) stage(p progress, changes histories, spans []span, oldest uint64
 		return nil
 	})
 	if err == nil {
-		s.queue, s.spansSaved = queue, p.Head.Next
+		s.queue, s.spansSaved = append(s.queue, chunks...), p.Head.Next
 	}
 	return err
 }
@@ -297,18 +332,19 @@ func (s *store) stage(p progress, changes histories, spans []span, oldest uint64
 // merge moves the first chunk into its histories.
 func (s *store) merge(now time.Time) error {
 	err := s.update(func(c *change) error {
-		for _, added := range s.queue[0].changes {
-			key, h := s.historyKey(added.Of), history{Of: added.Of}
-			if old := c.Get(key); old != nil {
+		for i, added := range s.queue[0].changes {
+			key, h := s.queue[0].targets[i], history{Of: added.Of}
+			old := c.Get(key)
+			if old != nil {
 				if err := s.decode(key, old, &h); err != nil {
 					return err
 				}
 			}
 			h.Lines = append(h.Lines, added.Lines...)
 			if h.compact(now, MaxLines); len(h.Lines) > 0 {
-				c.set(key, h)
+				c.replace(key, old, &h)
 			} else {
-				c.set(key, nil)
+				c.replace(key, old, nil)
 			}
 		}
 		c.set(s.queue[0].key, nil)
