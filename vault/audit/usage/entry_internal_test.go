@@ -16,7 +16,7 @@ func example() Entry {
 // encode is an entry's one form.
 func encode(e Entry) []byte {
 	switch e.Kind {
-	case KindUse, KindDoor:
+	case KindUse, KindDoor, KindRead:
 		return appendUse(nil, &e)
 	case KindAlert:
 		return appendAlert(nil, &e)
@@ -72,14 +72,25 @@ func TestNoEntryIsLargerThanItsRoom(t *testing.T) {
 
 // FuzzDecodeEntry: what is accepted has exactly this form.
 func FuzzDecodeEntry(f *testing.F) {
-	f.Add(encode(example()))
-	f.Add(encode(Entry{Kind: KindUse, Outcome: Done, Count: 100, Since: time.Unix(1, 0)}))
-	f.Add(encode(Entry{Kind: KindStart, Node: "n1", Boot: "b"}))
-	f.Add(encode(Entry{Kind: KindSegment, Boot: "b"}))
-	f.Add(encode(Entry{Kind: KindAlert, Reason: "what"}))
-	f.Add(encode(Entry{Kind: KindGap, Missing: 1}))
-	f.Add(encode(Entry{Kind: KindStop}))
-	f.Add(encode(Entry{Kind: KindLost, Since: time.Unix(1, 0)}))
+	for _, e := range []Entry{
+		example(),
+		{Kind: KindUse, Outcome: Done, Count: 100, Since: time.Unix(1, 0)},
+		{Kind: KindStart, Node: "n1", Boot: "b"},
+		{Kind: KindSegment, Boot: "b"},
+		{Kind: KindAlert, Reason: "what"},
+		{Kind: KindGap, Missing: 1},
+		{Kind: KindStop},
+		{Kind: KindLost, Since: time.Unix(1, 0)},
+	} {
+		f.Add(encode(e))
+		// Several kinds share a layout, so each layout is also a seed under every other kind that accepts it.
+		for kind := range 256 {
+			data := append([]byte{byte(kind)}, encode(e)[1:]...)
+			if got, err := decodeEntry(data); err == nil && got.Kind != e.Kind {
+				f.Add(data)
+			}
+		}
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e, err := decodeEntry(data)
 		if err == nil && !bytes.Equal(encode(e), data) {
