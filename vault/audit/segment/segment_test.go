@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 
@@ -93,8 +94,12 @@ func FuzzOpen(f *testing.F) {
 	f.Add(append(bytes.Clone(whole), make([]byte, 40)...))
 	f.Add([]byte{})
 	f.Add(append(bytes.Clone(whole), 1, 2, 3))
+	f.Add(segment.Header("conclave test 2\n", 7))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		s, err := segment.Open(file(t, content), magic)
+		if errors.Is(err, release.ErrNewer) && !bytes.HasPrefix(content, []byte(magic)) {
+			return
+		}
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
@@ -163,7 +164,8 @@ func TestRead(t *testing.T) {
 	l.stop()
 }
 
-// FuzzWalk: whatever is in the files, a walk ends with a summary or with damage, and what it does not call damaged Open takes.
+// FuzzWalk: whatever is in the files, a walk ends with a summary, or reports damage or a newer format.
+// Open accepts exactly what the walk accepts.
 func FuzzWalk(f *testing.F) {
 	dir, _ := written(f)
 	content, err := os.ReadFile(segments(f, dir)[0])
@@ -185,7 +187,7 @@ func FuzzWalk(f *testing.F) {
 		}
 		var d *usage.Damage
 		s, err := usage.Walk(dir, testKey, nil)
-		if err != nil && !errors.As(err, &d) {
+		if err != nil && !errors.As(err, &d) && !errors.Is(err, release.ErrNewer) {
 			t.Fatal(err)
 		}
 		l, openErr := usage.Open(config(dir))
