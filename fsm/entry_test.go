@@ -9,6 +9,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -261,7 +262,8 @@ func FuzzDecodeEntryNeverPanics(f *testing.F) {
 			return
 		}
 		back, err := fsm.DecodeEntry(encode(t, e))
-		if diff := cmp.Diff(e, back); err != nil || diff != "" {
+		// The encoder omits an empty field, which then decodes as nil.
+		if diff := cmp.Diff(e, back, cmpopts.EquateEmpty()); err != nil || diff != "" {
 			t.Fatalf("%v\n%s", err, diff)
 		}
 		m := fsm.New()
