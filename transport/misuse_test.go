@@ -123,7 +123,11 @@ func TestAWalletsRefusalIsAnEventAndAWaitIsNot(t *testing.T) {
 	walletRefuses(t, app, byAddress, kind.Denied, "no limit allows")
 	walletRefuses(t, clientAs(w.c, fsm.RoleUser, "eve"), byAddress, kind.NotFound, "")
 	_ = signs(t, clientAs(w.c, fsm.RoleUser, "raw"), "hot")
-	theft := w.raises("limit-exhausted much hot", "wallet-refused app hot", "wallet-refused eve hot", "wallet-refused raw hot")[1]
+	all := w.raises("limit-exhausted much hot", "wallet-refused app hot", "wallet-refused eve hot", "wallet-refused raw hot")
+	// The test clock has whole seconds, so events of one severity within one second have no fixed order.
+	theft := all[slices.IndexFunc(all, func(a *vaultpb.Alert) bool {
+		return fsm.Actor(a.GetEvent().GetActor()).Name() == "app"
+	})]
 	if !strings.Contains(theft.GetWhat(), "app tried key.sign-transfer with key hot") || !strings.Contains(theft.GetWhat(), tokenAddress) ||
 		!strings.HasPrefix(theft.GetNext(), "conclave key suspend hot --reason") || theft.GetSeverity() != "critical" {
 		t.Errorf("%v", theft)
