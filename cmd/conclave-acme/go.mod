@@ -9,7 +9,7 @@ require (
 	github.com/smallstep/certificates v0.31.0
 	github.com/smallstep/nosql v0.8.0
 	go.step.sm/crypto v0.95.0
-	golang.org/x/crypto v0.61.0
+	golang.org/x/crypto v0.62.0
 	golang.org/x/net v0.65.0
 	golang.org/x/sync v0.25.0
 	golang.org/x/time v0.16.0

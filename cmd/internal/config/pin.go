@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
+	"go.yaml.in/yaml/v3"
 	"golang.org/x/term"
-	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"

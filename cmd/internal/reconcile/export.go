@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/cmd/internal/rulesfile"

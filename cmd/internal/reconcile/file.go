@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/rulesfile"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"

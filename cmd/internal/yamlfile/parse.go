@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"unicode/utf8"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
