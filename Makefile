@@ -1,6 +1,6 @@
 # The usual entry points. Each calls a script, which describes its options in its first lines. ARGS is passed on:
 #
-#   make test ARGS=due
+#   make test ARGS=all
 #   make release ARGS=--trial
 
 .PHONY: build test generate lint release

@@ -47,8 +47,7 @@ if [ -z "$trial" ]; then
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
   [ -n "$tags" ] || die "this commit has no tag; make one: git tag -s $tag"
   [ -r "${CONCLAVE_RELEASE_KEY:-}" ] || die "name the SSH key to sign with in CONCLAVE_RELEASE_KEY"
-  due=$(./scripts/test.sh plan due)
-  [ -z "$due" ] || die "these parts of the tests have not passed with this source; run ./scripts/test.sh due, and commit its results:"$'\n'"$due"
+  ./scripts/test.sh report >&2 || die "a release needs every part of the tests to have passed on its own commit"
   GOTOOLCHAIN=
 fi
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || echo 0)

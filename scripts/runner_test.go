@@ -20,7 +20,7 @@ func newSandbox(t *testing.T) sandbox {
 	t.Helper()
 	s := sandbox(filepath.Join(t.TempDir(), "checkout"))
 	for _, name := range []string{
-		"test.sh", "fuzz.sh", "release.sh", "test/table.sh", "test/inputs.sh", "test/results.sh", "test/run.sh",
+		"test.sh", "fuzz.sh", "release.sh", "test/table.sh", "test/full.sh", "test/run.sh",
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil {
@@ -37,10 +37,10 @@ func newSandbox(t *testing.T) sandbox {
 		"scripts/test/products.sh": "",
 		"scripts/test/parts.sh": `
 			act() { echo $1 >>../ran; [ ! -e ../$1.sh ] || . ../$1.sh; }
-			part program P programs=./program files=program/
-			part suite S suites=./lib
-			part product K covers=protocol/
-			part fixed F tier=gate files=go.mod
+			quick=(program)
+			part program P
+			part suite S
+			part product K
 			for name in "${every[@]}"; do eval "part_$name() { act $name; }"; done
 			`,
 		"protocol/server.go": "package protocol\n",
@@ -87,9 +87,8 @@ func (s sandbox) commit(t *testing.T) {
 
 // machine gives a command a record of results that belongs to this test, and none of the settings of the run that called the test.
 const (
-	machine = `env -u CI -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
+	machine = `env -u CONCLAVE_LONG -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
 	runner  = machine + `scripts/test.sh `
-	ci      = machine + `CI=true scripts/test.sh --budget 3000 gate due spare`
 )
 
 // slowSandbox begins a test that runs the runner several times.
@@ -112,12 +111,6 @@ func (s sandbox) runs(t *testing.T, command, want string) string {
 	return out
 }
 
-// onANewMachine edits the committed results with an awk program, and forgets the machine's own.
-func (s sandbox) onANewMachine(t *testing.T, edit string) {
-	t.Helper()
-	s.bash(t, "rm -r ../cache; awk '"+edit+" 1' scripts/test/results.txt >../edited; mv ../edited scripts/test/results.txt")
-}
-
 func outputHas(t *testing.T, out, pattern string) {
 	t.Helper()
 	if !regexp.MustCompile(pattern).MatchString(out) {
@@ -125,40 +118,47 @@ func outputHas(t *testing.T, out, pattern string) {
 	}
 }
 
-// plans checks the names of the parts that `test.sh plan` prints.
-func (s sandbox) plans(t *testing.T, when, args, want string) {
+// head returns the commit as the report shows it.
+func (s sandbox) head(t *testing.T) string {
 	t.Helper()
-	if got := strings.Join(strings.Fields(s.bash(t, runner+"plan "+args+" | cut -c 1-18")), " "); got != want {
-		t.Errorf("%s\n got: %s\nwant: %s", when, got, want)
-	}
+	return s.bash(t, "git rev-parse HEAD")[:8]
 }
 
-func TestAPartIsDueUntilItHasPassedWithItsInputs(t *testing.T) {
+func TestNamedPartsRunWhateverHappenedBefore(t *testing.T) {
 	s := slowSandbox(t)
+	s.bash(t, runner+"all")
+	s.runs(t, runner+"product quick product", "product program exit 0")
 	s.add(t, "../program.sh", "false; true")
-	s.runs(t, runner+"due", "program suite product fixed exit 1")
-	s.runs(t, "rm ../program.sh; "+runner+"due", "program exit 0")
+	outputHas(t, s.runs(t, runner+"--seed=7 program suite", "program suite exit 1"), `test.sh --seed 7 program\n`)
+	s.runs(t, "rm -rf .git ../program.sh; "+runner, "program exit 0")
+}
+
+func TestTheFullSuiteCountsOnlyPassesOnItsOwnCommit(t *testing.T) {
+	s := slowSandbox(t)
+	s.add(t, "../product.sh", "false")
+	s.runs(t, runner+"all", "program suite product exit 1")
+	s.runs(t, runner+"all", "product exit 1")
+	earlier := s.head(t)
 	s.commit(t)
-	s.bash(t, "git clone -q . ../elsewhere/clone")
-	sandbox(filepath.Join(string(s), "../elsewhere/clone")).plans(t, "on a new machine", "due", "")
-	s.add(t, "lib/DESIGN.md", "text\n")
-	s.add(t, "scripts/test/parts.sh", "# a comment\n")
-	s.plans(t, "after a change of other files", "due", "")
-	s.add(t, "lib/testdata/new", "not committed\n")
-	s.plans(t, "with new test data", "due", "suite")
-	s.add(t, "lib/lib.go", "// changed\n")
-	s.plans(t, "after a change of an imported package", "due", "program suite")
-	s.add(t, "../program.sh", "echo >>lib/lib.go")
-	s.bash(t, "cp lib/lib.go ..; "+runner+"program; rm ../program.sh; cp ../lib.go lib")
-	s.plans(t, "after an edit during the run", "due", "program suite")
-	s.bash(t, runner+"due; rm lib/lib_test.go")
-	s.plans(t, "after a test was deleted", "due", "suite")
-	s.add(t, "scripts/test/parts.sh", "part_product() { :; }\n")
-	s.plans(t, "after a change of what a part runs", "due", "product suite")
-	s.bash(t, "rm -rf .git; "+runner+"due")
-	s.plans(t, "without git", "due", "program suite product fixed")
-	s.plans(t, "for a named file", "-- ./lib/deleted.go", "program suite")
-	s.plans(t, "for the absolute path of a directory", "-- $PWD/program", "program")
+	outputHas(t, s.runs(t, runner+"report", "exit 1"), `program +1 +`+earlier+` .*passed, on another commit`)
+	out := s.runs(t, "rm ../product.sh; "+runner+"all", "product program suite exit 0")
+	outputHas(t, out, `program +1 +`+s.head(t)+` .*passed\n`)
+	s.runs(t, "git clone -q . ../clone; cd ../clone; "+runner+"all", "exit 0")
+	s.runs(t, "git checkout -q HEAD^; "+runner+"all", "product exit 0")
+	s.runs(t, machine+"CONCLAVE_LONG=1 scripts/test.sh all", "program suite product exit 0")
+}
+
+func TestTheFullSuiteNeedsASourceThatStaysTheSame(t *testing.T) {
+	s := slowSandbox(t)
+	s.add(t, "../suite.sh", "rm ../suite.sh; touch lib/new.go")
+	outputHas(t, s.runs(t, runner+"all", "program suite exit 2"), "lib/new.go")
+	outputHas(t, s.runs(t, runner+"all", "exit 2"), "not committed")
+	s.runs(t, "rm lib/new.go; "+runner+"all", "suite product exit 0")
+	s.runs(t, "echo >>go.mod; "+runner+"report", "exit 1")
+	s.commit(t)
+	s.add(t, "../program.sh", "git checkout -q HEAD^")
+	s.runs(t, runner+"all", "program exit 2")
+	s.runs(t, "rm -rf .git; "+runner+"all", "exit 2")
 }
 
 func TestABrokenPackageHidesNoOther(t *testing.T) {
@@ -171,86 +171,59 @@ func TestABrokenPackageHidesNoOther(t *testing.T) {
 	}
 }
 
-func TestCIRunsTheGateThenFailedThenChangedThenOldParts(t *testing.T) {
+func TestPropertiesGetANewSeedAndKeepOneThatFailed(t *testing.T) {
 	s := slowSandbox(t)
-	s.bash(t, runner+"all")
-	s.onANewMachine(t, `/^suite/ { $6 = "2001-01-01T00:00:00Z" } /^product/ { $6 = "2002-01-01T00:00:00Z" }`)
-	s.runs(t, ci, "fixed suite product program exit 0")
-	s.onANewMachine(t, `/^suite/ { $3 = "FAILED" }`)
-	s.add(t, "program/main.go", "// changed\n")
-	s.add(t, "protocol/server.go", "// changed\n")
-	s.commit(t)
-	s.runs(t, ci, "fixed suite product program exit 0")
-	s.bash(t, "git diff --exit-code")
-}
-
-func TestAFailureOutlivesUnrelatedCommits(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "../product.sh", "! grep fault protocol/server.go")
-	s.bash(t, runner+"all")
-	s.onANewMachine(t, `/^(program|suite)/ { $4 = 9999 } /^product/ { $6 = "2999-01-01T00:00:00Z" }`)
-	s.add(t, "protocol/server.go", "// fault\n")
-	s.commit(t)
-	s.runs(t, ci, "fixed product exit 1")
-	s.add(t, "lib/lib.go", "// unrelated\n")
-	s.commit(t)
-	outputHas(t, s.runs(t, ci, "fixed product exit 1"), `left out.*\n +program +changed.*\n +suite +changed`)
-	s.runs(t, "rm -r ../cache; "+ci, "fixed product exit 1")
-	s.add(t, "../fixed.sh", "sleep 1") // the gate uses up the budget
-	s.runs(t, ci+" --budget 1", "fixed exit 1")
-}
-
-func TestOnlyAPassWithTheSameSeedClearsAFailure(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "../product.sh", `[ "$CONCLAVE_SEED" != 7 ]`)
-	for _, args := range []string{"--seed=7", "--seed 2", ""} {
-		outputHas(t, s.runs(t, runner+args+" product", "product exit 1"), `test.sh --seed 7 product\n`)
+	s.add(t, "scripts/test/parts.sh", "row[suite.seeded]=yes\n")
+	s.add(t, "../suite.sh", "echo $CONCLAVE_SEED >>../seeds; [ ! -e ../fails-$CONCLAVE_SEED ]")
+	for range 2 {
+		s.commit(t)
+		s.bash(t, runner+"all")
 	}
-	s.bash(t, `echo "product 0 passed 1 1 $(date -u +%FT%TZ)" >scripts/test/results.txt`) // another machine's, with another seed
-	s.runs(t, runner+"product", "product exit 1")
-	s.runs(t, "echo 'echo it: NOT RUN' >../product.sh; "+runner+"product", "product exit 1")
-	s.runs(t, "rm ../product.sh; "+runner+"product", "product exit 0")
+	const counts = `grep -cx 1 ../seeds; sort -u ../seeds | wc -l`
+	if got := s.bash(t, counts); got != "2\n3\n" {
+		t.Errorf("two commits ran with these seeds:\n%s", s.bash(t, "cat ../seeds"))
+	}
+	s.runs(t, "touch ../fails-7; "+runner+"--seed 7 all", "suite exit 1")
+	s.commit(t)
+	outputHas(t, s.bash(t, "! "+runner+"all"), `test.sh --seed 7 suite\n`)
+	s.runs(t, "rm ../fails-7; "+runner+"all", "suite exit 0")
+	s.commit(t)
+	s.runs(t, runner+"all", "suite program suite product exit 0")
 }
 
-func TestTheBudgetStopsAPartWithItsProcesses(t *testing.T) {
+func TestAnInterruptedRunStopsItsProcessesAndContinues(t *testing.T) {
 	s := slowSandbox(t)
-	s.add(t, "../product.sh", "flock ../held sleep 9999")
-	outputHas(t, s.bash(t, runner+"--budget 3 product; flock -w 60 ../held true"), `left out.*\n +product +never`)
+	s.add(t, "../suite.sh", "rm ../suite.sh; flock ../held bash -c 'echo >../started; exec sleep 9999'")
+	s.runs(t, "mkfifo ../started; "+runner+"all & read <../started; kill $!; wait $!", "program suite exit 130")
+	s.bash(t, "flock -w 60 ../held true")
+	outputHas(t, s.runs(t, runner+"report", "exit 1"), `suite .*stopped\nproduct .*not started`)
+	s.runs(t, runner+"all", "suite product exit 0")
 }
 
-func TestAnInterruptedRunContinues(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "../suite.sh", "rm ../suite.sh; echo >../started; exec sleep 9999")
-	s.runs(t, "mkfifo ../started; "+runner+"due & read <../started; kill $!; wait $!", "program suite exit 130")
-	s.onANewMachine(t, "{ $4 = 0 }") // durations order the parts that never ran
-	s.runs(t, runner+"due", "suite product fixed exit 0")
-	s.add(t, "../suite.sh", "echo 'panic: boom'; echo >../started; exec sleep 9999")
-	s.runs(t, runner+"suite & read <../started; kill $!; wait $!", "suite exit 130")
-	s.plans(t, "after it was interrupted with a failure printed", "due", "suite")
-}
-
-func TestAReleaseRefusesWhileAPartIsDue(t *testing.T) {
+func TestAReleaseNeedsEveryPartOnItsOwnCommit(t *testing.T) {
 	s := slowSandbox(t)
 	s.add(t, "cmd/internal/process/version/VERSION", "9.9\n")
-	release := func() string {
-		s.commit(t)
-		return s.bash(t, "git tag -f v9.9.0; "+machine+"CONCLAVE_RELEASE_KEY=go.mod scripts/release.sh --target deb 2>&1 || true")
-	}
-	s.add(t, "../program.sh", "false")
-	s.add(t, "../suite.sh", "echo 'containers: NOT RUN'")
-	s.runs(t, runner+"program suite product", "program suite product exit 1")
-	s.add(t, "protocol/server.go", "// changed\n")
-	out := release()
-	for _, want := range []string{"program +FAILED", "suite +NOT-RUN", "product +changed", "fixed +gate +never"} {
-		outputHas(t, out, want)
-	}
-	s.bash(t, "test ! -e dist; rm ../*.sh; "+runner+"due")
-	outputHas(t, release(), "release: known vulnerabilities") // the first step after the checks
+	s.commit(t)
+	const (
+		release  = "git tag -f v9.9.0; " + machine + "CONCLAVE_RELEASE_KEY=go.mod scripts/release.sh --target deb 2>&1 || true"
+		refused  = `(?s).*release: a release needs every part[^\n]*\n$`
+		accepted = "release: known vulnerabilities" // the first step after the checks
+	)
+	outputHas(t, s.bash(t, release), "not started"+refused)
+	s.add(t, "../suite.sh", "false")
+	s.runs(t, runner+"all", "program suite product exit 1")
+	outputHas(t, s.bash(t, release), "suite .*FAILED"+refused)
+	s.runs(t, "echo 'echo containers: NOT RUN' >../suite.sh; "+runner+"all", "suite exit 1")
+	outputHas(t, s.bash(t, release), "suite .*NOT-RUN"+refused)
+	s.bash(t, "rm ../suite.sh; "+runner+"all")
+	outputHas(t, s.bash(t, release), accepted)
+	s.commit(t)
+	outputHas(t, s.bash(t, release), "on another commit"+refused)
 }
 
 func TestTheRunnerRefusesWrongArguments(t *testing.T) {
 	s := slowSandbox(t)
-	for _, wrong := range []string{"nothing", "--seed 0", "--seed x", "--seed", "--budget=", "--budget 5m"} {
+	for _, wrong := range []string{"nothing", "--seed 0", "--seed x", "--seed", "all suite", "suite report"} {
 		if got := s.bash(t, runner+wrong+" 2>/dev/null || echo $?"); got != "2\n" {
 			t.Errorf("test.sh %s: %q, and not exit code 2", wrong, got)
 		}

@@ -21,6 +21,12 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false # a release is compiled from source, never from what another run left
+      # These are the results of the nightly workflow, which must have passed on this commit.
+      - uses: actions/cache/restore@v4
+        with:
+          path: ~/.cache/go-build/conclave
+          key: results-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: results-
       - name: Write the signing key
         env:
           KEY: ${{ secrets.CONCLAVE_RELEASE_KEY }}

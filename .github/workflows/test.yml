@@ -20,11 +20,11 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false
-      # Go's build cache also holds the results of the parts, so every run saves it, above all a run that failed.
       - uses: actions/cache/restore@v4
         with:
           path: |
             ~/.cache/go-build
+            ~/.cache/golangci-lint
             ~/go/pkg/mod
           key: go-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: go-
@@ -36,5 +36,6 @@ jobs:
         with:
           path: |
             ~/.cache/go-build
+            ~/.cache/golangci-lint
             ~/go/pkg/mod
           key: go-${{ github.run_id }}-${{ github.run_attempt }}

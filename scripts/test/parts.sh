@@ -23,24 +23,23 @@ packages() {
   { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
 }
 
-any_go='(cluster|cmd|docs|fsm|hsm|internal|scripts|transport|vault)/.*\.go$'
-
 # The quick run.
 
-part format "gofmt has nothing to change" tier=quick files='.*\.go$'
+quick=(format generated short)
+
+part format "gofmt has nothing to change"
 part_format() {
   local bad
   bad=$(find . -path './.*' -prune -o -name '*.go' ! -name '*.pb.go' -print0 | xargs -0 gofmt -l)
   [ -z "$bad" ] || { echo "gofmt would change:"; echo "$bad"; return 1; }
 }
 
-part generated "the generated code is that of the .proto files, by its checksums" tier=quick \
-  files='.*\.(proto|pb\.go)$ .*/openapi\.json$ scripts/generated\.sum'
+part generated "the generated code is that of the .proto files, by its checksums"
 part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "run make generate, and commit what it writes"; return 1; }; }
 
 # More packages run at a time than there are cores, because many tests wait. A soak that is cut short says nothing.
 # The end-to-end tests are not taken from Go's cache, which does not see the program that they run.
-part short "the short tests of every package; a user's first hour with a real cluster" tier=quick files=.
+part short "the short tests of every package; a user's first hour with a real cluster" seeded=yes
 part_short() {
   local code=0
   go build ./cmd/internal/... # once, for both
@@ -52,45 +51,36 @@ part_short() {
 
 # Real processes.
 
-part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" tier=gate \
-  programs=./cmd/conclave suites=./cmd/e2e files='docs/ README\.md$ hsm/pkcs11/testdata/'
+part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" seeded=yes
 part_e2e() {
   local name elsewhere=(TestSealedUntilCustodiansCome)
   for name in $(having package cmd/e2e); do elsewhere+=(${row[$name.tests]}); done
   gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" ./cmd/e2e # four at a time, because they often wait
 }
 
-part chaos "kills, cuts and pauses, and every signature judged" programs=$node suites=./cmd/e2e/chaos
+part chaos "kills, cuts and pauses, and every signature judged" seeded=yes
 part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
 
-releases='cmd/e2e/releases/ scripts/test/released\.sh'
-part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back" \
-  programs=./cmd/conclave suites=./cmd/e2e/upgrade files="$releases" pages=upgrade
+part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back"
 part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
-part planted "the fault campaigns catch five programs that lack a rule" \
-  covers='vault/guard/ vault/audit/usage/ cluster/lease/ transport/pipeline/ cmd/e2e/(chaos|harness)/' \
-  files='scripts/planted\.sh cmd/internal/node/(campaign|faults|terrain)_test\.go'
+part planted "the fault campaigns catch five programs that lack a rule"
 part_planted() { ./scripts/planted.sh campaign; }
 
-part two-leaders "a staged election catches a program that can elect two leaders in one term" \
-  covers='cluster/raft' files='scripts/planted\.sh'
+part two-leaders "a staged election catches a program that can elect two leaders in one term"
 part_two-leaders() { ./scripts/planted.sh raft; }
 
-part omissions "three simulated years of retirements catch five programs that misinform the officer" \
-  covers='vault/(callers|dependants) vault/health/alert/losses fsm/ending' files='scripts/planted\.sh cmd/internal/node/retirement'
+part omissions "three simulated years of retirements catch five programs that misinform the officer"
 part_omissions() { ./scripts/planted.sh retirement; }
 
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" \
-  package=interop/wallets pages="wallet-clients wallets" install="jq electrum" \
-  covers='(cmd|fsm|hsm|transport|vault)/.*(wallet|k256|secp256k1) transport/ethereum/ fsm/(spends|allowances|transfer|permit) hsm/soft/child'
+  package=interop/wallets install="jq electrum" seeded=yes
 
 part withdrawals "the example service pays each withdrawal once on geth's chain, wherever it is interrupted" \
-  package=interop/wallets/withdrawals files='interop/wallets/go\.' covers='(fsm|transport|vault)/.*wallet fsm/spends'
+  package=interop/wallets/withdrawals
 
 part solana "solana-go builds and verifies what Solana wallets sign, and reads their recovered keys" \
-  package=interop/wallets/solana pages="wallet-clients wallets" files='interop/wallets/go\.' \
-  covers='vault/wallet/(solana|chain|hd)/ cmd/internal/(commands/wallet/|recovery/wallets)'
+  package=interop/wallets/solana seeded=yes
 
 # The tests of packages, in their other forms.
 
@@ -105,17 +95,16 @@ with_long_forms() {
 # The packages at the bottom change less often than the others, so they have parts of their own.
 unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
 
-part slow "the tests of cmd, transport, vault and scripts, without -short" tier=gate \
-  suites='./cmd/conclave ./cmd/internal/... ./scripts/... ./transport/... ./vault/...' files='docs/ scripts/'
+part slow "the tests of cmd, transport, vault and scripts, without -short" seeded=yes
 part_slow() { unshortened 'cmd|scripts|transport|vault'; }
 
-part slow-cluster "the tests of cluster, without -short" suites=./cluster/...
+part slow-cluster "the tests of cluster, without -short" seeded=yes
 part_slow-cluster() { unshortened cluster; }
 
-part slow-hsm "the tests of hsm, without -short" suites=./hsm/...
+part slow-hsm "the tests of hsm, without -short" seeded=yes
 part_slow-hsm() { unshortened hsm; }
 
-part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" suites=./fsm/...
+part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" seeded=yes
 part_slow-fsm() {
   gotest ./fsm/release/... ./fsm/warrant
   gotest -cover ./fsm | awk '
@@ -133,27 +122,24 @@ unraced=(TestSoak TestMovedNode TestDisksThatLie)
 
 concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/audit/usage ./vault/audit/journal"
 concurrent+=" ./vault/custody/seal ./vault/identity/members ./vault/audit/feed ./vault/audit/archive ./vault/control ./hsm/internal/drain"
-part race "the short tests of the packages in which goroutines meet, with the race detector" suites="$concurrent"
+part race "the short tests of the packages in which goroutines meet, with the race detector"
 part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
 
-part race-cluster "the short tests of cluster, with the race detector" suites='./cluster ./cluster/lease'
+part race-cluster "the short tests of cluster, with the race detector"
 part_race-cluster() { raced -short -skip "$(exactly "${unraced[@]}")" ./cluster ./cluster/lease; }
 
 # Checks of the source.
 
-part vet "go vet has no complaint" tier=gate files="$any_go"
+part vet "go vet has no complaint"
 part_vet() { go vet ./...; }
 
-part lint "golangci-lint accepts the code that is new since its baseline" tier=gate \
-  files='.*\.go$ \.golangci scripts/lint\.sh scripts/tools/golangci-lint/'
+part lint "golangci-lint accepts the code that is new since its baseline"
 part_lint() { ./scripts/lint.sh; }
 
-part workflows "actionlint accepts the workflows for GitHub" files='\.github/ scripts/tools/actionlint/'
+part workflows "actionlint accepts the workflows for GitHub"
 part_workflows() { go tool -modfile=scripts/tools/actionlint/go.mod actionlint .github/workflows/*.yml; }
 
-buf='buf scripts/test/googleapis scripts/tools/buf/'
-part generate "the generators yield the committed code; the .proto files are well-formed" \
-  programs='./scripts/openapi ./scripts/sdk' files="$buf"' .*\.(proto|pb\.go)$ .*/openapi\.json$ scripts/tools/(protoc-|grpc-gateway)'
+part generate "the generators yield the committed code; the .proto files are well-formed"
 part_generate() {
   local file
   . scripts/test/googleapis.sh
@@ -165,15 +151,13 @@ part_generate() {
   done
 }
 
-part api "the gRPC API and the public Go packages are compatible with the last release" \
-  programs='./transport/client ./transport/vaultpb ./transport/kind ./fsm/warrant' files="$releases $buf"' .*\.proto$ scripts/api\.sh scripts/tools/apidiff/'
+part api "the gRPC API and the public Go packages are compatible with the last release"
 part_api() { ./scripts/api.sh; }
 
-part replay "the last release and this build give the same digests for random commands" \
-  suites=./fsm files="$releases"' scripts/replay\.sh'
+part replay "the last release and this build give the same digests for random commands" seeded=yes
 part_replay() { ./scripts/replay.sh; }
 
-part modules "every go.mod is tidy; go vet in interop; the tests of conclave-acme" files='(.*/)?go\.(mod|sum)$ cmd/conclave-acme/'
+part modules "every go.mod is tidy; go vet in interop; the tests of conclave-acme"
 part_modules() {
   local dir
   go mod verify
@@ -186,42 +170,39 @@ part_modules() {
 
 # Long runs, other builds and other systems.
 
-part static "staticcheck has no complaint" files="$any_go scripts/tools/staticcheck/"
+part static "staticcheck has no complaint"
 part_static() { go tool -modfile=scripts/tools/staticcheck/go.mod staticcheck ./...; }
 
 campaigns=(TestNothingIsReleasedAgainstAnAcknowledgedRestriction TestDisksThatLie TestOneSickPartStopsNoHealthyNode)
-part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" suites=$node
+part full "campaigns in virtual time and damaged files at full length; what a large catalog costs" seeded=yes
 part_full() {
   limit=$long_limit
   gotest -run "$(exactly "${campaigns[@]}")" $node
   gotest ./fsm -run '^$' -bench Scale -benchtime 1x
 }
 
-part e2e-devices "real clusters on PKCS #11 devices" package=cmd/e2e covers='hsm/pkcs11/ cmd/internal/token/' pages='devices' \
+part e2e-devices "real clusters on PKCS #11 devices" \
+  package=cmd/e2e \
   tests='TestCommonOnSoftHSM TestAClusterOfSimulatedDevices TestAllProtectionLevelsInOneCluster TestPersistentMasterOnSoftHSM TestTokenTakenOutOfANode'
-part e2e-boundary "traces of PKCS #11 calls show when the master key crosses a host" package=cmd/e2e pages=devices \
-  covers='hsm/pkcs11/ vault/custody/seal/ transport/advice/boundary' tests=TestWhenTheMasterCrossesTheHost
-part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" package=cmd/e2e \
-  files='hsm/pkcs11/(patience|supervise)\.go cmd/internal/node/hung\.go vault/custody/seal/exit\.go' tests=TestAHungModuleEndsItsNode
-part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" package=cmd/e2e \
-  covers='cmd/internal/custodian/ cmd/internal/commands/custody/ vault/custody/(ceremony|epoch|minutes)/' tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks' \
-  pages='ceremonies unseal first-cluster new-custodian repair upgrade'
-part e2e-history "real clusters: the runbooks for an entry that panics and for a rollback" package=cmd/e2e pages=recovery \
-  covers='cmd/internal/recovery/ vault/replica/ vault/control/preview cluster/usurper' \
-  tests='TestACommandThatPanics TestARollbackIsRepairedInPlace TestARollbackIsUndoneByARecovery'
+part e2e-boundary "traces of PKCS #11 calls show when the master key crosses a host" \
+  package=cmd/e2e tests=TestWhenTheMasterCrossesTheHost
+part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" \
+  package=cmd/e2e tests=TestAHungModuleEndsItsNode
+part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" \
+  package=cmd/e2e tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks'
+part e2e-history "real clusters: the runbooks for an entry that panics and for a rollback" \
+  package=cmd/e2e tests='TestACommandThatPanics TestARollbackIsRepairedInPlace TestARollbackIsUndoneByARecovery'
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" \
-  package=cmd/e2e covers='cmd/internal/commands/(bench|compliance)/ transport/(agent|rest)/' files=scripts/tools/oapi-codegen/ \
-  tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster' \
-  pages='credentials reports datacenters audit'
+  package=cmd/e2e \
+  tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster'
 
-part upgrade-softhsm "the same upgrade on PKCS #11 devices" files="$releases" covers='hsm/pkcs11/'
+part upgrade-softhsm "the same upgrade on PKCS #11 devices"
 part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
-part campaign "three minutes of every kind of fault, and more in containers" covers='cmd/e2e/chaos/' files='scripts/chaos\.sh'
+part campaign "three minutes of every kind of fault, and more in containers" seeded=yes
 part_campaign() { ./scripts/chaos.sh; }
 
-part older "upgrade, api and replay, against the releases before the last one" \
-  files="$releases"' cmd/e2e/upgrade/ .*\.proto$ scripts/(api|replay)\.sh' covers='fsm/ transport/(client|kind)/'
+part older "upgrade, api and replay, against the releases before the last one"
 part_older() {
   export CONCLAVE_RELEASES=older
   part_api
@@ -229,22 +210,18 @@ part_older() {
   gotest -count=1 ./cmd/e2e/upgrade
 }
 
-part guards "the compatibility checks catch five planted breaks" files="$releases"' scripts/(planted|api|replay)\.sh'
+part guards "the compatibility checks catch five planted breaks"
 part_guards() { ./scripts/planted.sh compatibility; }
 
-part migrate "a cluster that release 0.1 wrote is migrated" package=cmd/e2e/migrate pages=upgrade \
-  covers='cmd/internal/(legacy|commands/migrate)/ fsm/migration cmd/internal/recovery/migration'
+part migrate "a cluster that release 0.1 wrote is migrated" package=cmd/e2e/migrate
 
-part release "a release is the same bytes wherever it is made, and users can verify it" \
-  files='scripts/(release|build)\.sh scripts/package/[^/]*$ scripts/tools/(govulncheck|cyclonedx) SECURITY cmd/internal/process/version/ cmd/conclave-acme/go\.'
+part release "a release is the same bytes wherever it is made, and users can verify it"
 part_release() {
   ./scripts/packages.sh install zip unzip lintian
   ./scripts/package/test.sh
 }
 
-part systemd "three hosts with systemd: an update, ten rolling restarts under load, a recovery and a removal" \
-  files='scripts/package/([^/]*$|systemd/)' \
-  covers='cmd/internal/(node/(supervisor|hosttrouble)|config/credential|commands/server/) vault/(custody/seal/|identity/members/readiness)'
+part systemd "three hosts with systemd: an update, ten rolling restarts under load, a recovery and a removal"
 part_systemd() { ./scripts/package/systemd/test.sh; }
 
 # engine succeeds if a Docker engine answers; else it says why not.
@@ -256,8 +233,7 @@ engine() {
 }
 
 # Where there is a Docker engine, a test that did not run is a failure. So is an engine that we may not call.
-part compose "the cluster in containers" pages=containers \
-  files='cmd/e2e/compose/ Dockerfile \.dockerignore docker-compose scripts/(image|compose|build)\.sh'
+part compose "the cluster in containers"
 part_compose() {
   local found log=$work/compose.log
   if ! found=$(engine); then
@@ -275,7 +251,7 @@ part_compose() {
 }
 
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
-part portable "the program without cgo, and the erasing of temporaries" covers='hsm/'
+part portable "the program without cgo, and the erasing of temporaries"
 part_portable() {
   export CGO_ENABLED=0
   go build -o /dev/null ./cmd/conclave
@@ -286,7 +262,7 @@ part_portable() {
 
 # After every change, TestTheProgramIsWellTypedOnEverySystem finds what would not compile, without compiling. This part takes minutes.
 # The tests are written for Linux, so an overlay hides them from go vet.
-part systems "go vet has no complaint about the program for Windows and macOS" files='.*_(windows|darwin|unix|other)\.go$'
+part systems "go vet has no complaint about the program for Windows and macOS"
 part_systems() {
   local target
   export CGO_ENABLED=0
@@ -299,7 +275,7 @@ part_systems() {
   done
 }
 
-part soaks "tokens with thousands of open keys leak nothing" covers='hsm/(soft|pkcs11)/'
+part soaks "tokens with thousands of open keys leak nothing"
 part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 
 part fuzz-core "each fuzz target of cluster, fsm and hsm" fuzz='cluster fsm hsm'
@@ -309,15 +285,15 @@ part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of g
 
 # The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
-part race-core "all tests of cluster, fsm, hsm and internal, with the race detector" files='cluster/ fsm/ hsm/ internal/'
+part race-core "all tests of cluster, fsm, hsm and internal, with the race detector"
 part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/... ./internal/...; }
-part race-vault "all tests of vault and transport, with the race detector" files='vault/ transport/'
+part race-vault "all tests of vault and transport, with the race detector"
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
-part race-cmd "all tests of the commands, with the race detector" files='cmd/(conclave|internal)/'
+part race-cmd "all tests of the commands, with the race detector"
 part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
-part race-node-a "the tests of the node whose names begin with A, with the race detector" files=cmd/internal/node/
+part race-node-a "the tests of the node whose names begin with A, with the race detector"
 part_race-node-a() { raced_whole -run '^TestA' $node; }
-part race-node-b "the other tests of the node, with the race detector" files=cmd/internal/node/
+part race-node-b "the other tests of the node, with the race detector"
 part_race-node-b() { raced -skip "^TestA|$(exactly "${unraced[@]}")" $node; }
 
 # run_package PART runs the tests of a row that names its package.

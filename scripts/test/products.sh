@@ -2,11 +2,6 @@
 # scripts/parts_test.go checks that each test in interop has one row.
 
 # What several rows share.
-issuer='vault/issuer/ vault/certs/certname/ vault/certs/certpath/ fsm/issue transport/api/issuers.go cmd/internal/commands/ca/'
-transit='transport/transit/'
-kmip='transport/kmip/ transport/api/objects vault/objects fsm/object cmd/internal/commands/integrations/kmip'
-aws='transport/aws/ transport/pipeline/signature transport/pipeline/hostcertificate vault/identity/awscreds/ vault/ownsecrets cmd/internal/commands/credentials/aws'
-p11='transport/p11/ cmd/internal/commands/integrations/p11'
 p11_kit='p11-kit-modules:/usr/lib/*/pkcs11/p11-kit-client.so opensc:pkcs11-tool libengine-pkcs11-openssl:/usr/lib/*/engines-3/pkcs11.so'
 signers='default-jdk-headless:jarsigner osslsigncode'
 sshd_libraries='libwrap0:/usr/lib/*/libwrap.so.0 libnss-wrapper:/usr/lib/*/libnss_wrapper.so'
@@ -29,109 +24,88 @@ mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
-part rig "the cluster and the shell that the tests in interop use" \
-  package=interop/rig covers="cmd/internal/commands/dev/"
+part rig "the cluster and the shell that the tests in interop use" package=interop/rig
 part prometheus "Prometheus scrapes a cluster, and promtool checks the alert rules" \
-  package=cmd/e2e tests="TestAlertRules TestMonitoring" pages="monitoring" unpack="prometheus promtool" \
-  covers="transport/metrics/ transport/traces/ transport/pipeline/observe transport/pages transport/health cmd/internal/node/metrics scripts/package/monitoring/"
+  package=cmd/e2e tests="TestAlertRules TestMonitoring" unpack="prometheus promtool"
 part rsyslog "rsyslog receives every record, although it is killed; the guide to a key passes the PCI report" \
-  package=cmd/e2e tests="TestSyslog TestTheGuidePassesThePCIReport" pages="siem manage-keys" \
-  install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so" \
-  covers="vault/audit/feed/ vault/audit/usage/ cmd/internal/node/feeds"
-part rclone "rclone keeps an archive of the logs" \
-  package=cmd/e2e tests="TestArchive" pages="audit backup" install="rclone" \
-  covers="vault/audit/archive/ vault/audit/segment/ vault/audit/usage/ cmd/internal/node/archive cmd/internal/commands/audit/"
+  package=cmd/e2e tests="TestSyslog TestTheGuidePassesThePCIReport" \
+  install="rsyslog:/usr/sbin/rsyslogd rsyslog-gnutls:/usr/lib/*/rsyslog/lmnsd_gtls.so"
+part rclone "rclone keeps an archive of the logs" package=cmd/e2e tests="TestArchive" install="rclone"
 part restic "restic stores scheduled backups, and lets old ones expire" \
-  package=cmd/internal/autobackup tests="TestRestic" pages="backup" install="restic" covers="cmd/internal/autobackup/"
+  package=cmd/internal/autobackup tests="TestRestic" install="restic"
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" \
-  package=cmd/e2e tests="TestThePageOnSealedKeystores" pages="devices" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd" \
-  covers="hsm/tpm/ hsm/pkcs11/sealer hsm/soft/device cmd/internal/token/ cmd/internal/nodesocket/keystore cmd/internal/commands/server/sealkeystore"
+  package=cmd/e2e tests="TestThePageOnSealedKeystores" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd"
 part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and approves, and a Windows client uses keys" \
-  package=cmd/e2e tests="TestAWindowsUser" pages="install" \
-  install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc" \
-  covers="internal/ vault/files/ cmd/internal/(cli|terminal|custodian|commands/custody)/"
+  package=cmd/e2e tests="TestAWindowsUser" \
+  install="wine wine64:/usr/lib/wine/wine64 gcc-mingw-w64-x86-64-win32:x86_64-w64-mingw32-gcc"
 part certbot "certbot gets certificates from conclave-acme" \
-  package=interop/acme tests="TestCertbot" pages="ca" install="certbot iproute2:ip" covers="cmd/conclave-acme/ $issuer"
+  package=interop/acme tests="TestCertbot" install="certbot iproute2:ip"
 part acme-clients "dehydrated, lego and Caddy renew by every challenge, although an ACME server restarts or is lost" \
-  package=interop/acme tests="TestDehydratedLegoAndCaddy" pages="ca" covers="cmd/conclave-acme/ $issuer" \
-  install="iproute2:ip bsdextrautils:hexdump $knot_libraries" unpack="dehydrated lego caddy knot:knotd"
+  package=interop/acme tests="TestDehydratedLegoAndCaddy" install="iproute2:ip bsdextrautils:hexdump $knot_libraries" \
+  unpack="dehydrated lego caddy knot:knotd"
 part cert-manager "cert-manager's own code issues certificates through Vault's PKI API" \
-  package=interop/certmanager pages="vault-api" install="jq" covers="$transit vault/identity/oidc/"
-part browser "the driver of Chromium finds the faults that are planted in pages" \
-  package=interop/browser install="$chromium"
-part console "the console works in Chromium" \
-  package=interop/console pages="console approvals" install="$chromium fonts-liberation jq" \
-  covers="transport/console/ fsm/passkey fsm/warrant/assertion vault/identity/factors/ vault/identity/oidc/ cmd/internal/commands/cluster/console interop/browser/"
+  package=interop/certmanager install="jq"
+part browser "the driver of Chromium finds the faults that are planted in pages" package=interop/browser install="$chromium"
+part console "the console works in Chromium" package=interop/console install="$chromium fonts-liberation jq"
 part glewlwyd "people log in through Glewlwyd with a client secret, and each preset accepts its product's claims" \
-  package=interop/logins pages="login" install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd" \
-  covers="vault/identity/oidc/ cmd/internal/commands/access/presets cmd/internal/commands/access/login cmd/internal/commands/access/provider transport/console/provider"
+  package=interop/logins install="sqlite3 $glewlwyd_libraries" unpack="glewlwyd"
 part nginx "nginx serves renewed certificates, and zlint accepts what a CA issues" \
-  package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" pages="ca" \
-  install="jq" unpack="nginx" covers="$issuer transport/publish/ cmd/internal/commands/credentials/renew"
-part jwt "go-oidc verifies the tokens that a cluster issues" \
-  package=interop/issuers tests="TestThePageOnJWTs" pages="ca" covers="$issuer transport/publish/"
+  package=interop/issuers tests="TestThePageOnAuthorities TestARootThatNeedsApproval TestZlintAcceptsWhatIsIssued" \
+  install="jq" unpack="nginx"
+part jwt "go-oidc verifies the tokens that a cluster issues" package=interop/issuers tests="TestThePageOnJWTs"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
-  package=interop/issuers tests="TestThePageOnSSHCertificates" pages="ssh" \
-  install="$sshd_libraries" unpack="openssh-server:sshd" covers="$issuer transport/publish/"
+  package=interop/issuers tests="TestThePageOnSSHCertificates" install="$sshd_libraries" unpack="openssh-server:sshd"
 part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
-  package=interop/kubernetes tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
-  containers="TestThePage" pages="secrets" covers="transport/kms/ cmd/internal/commands/integrations/kms Dockerfile scripts/image.sh"
+  package=interop/kubernetes \
+  tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
+  containers="TestThePage"
 part helm "Helm installs the chart, and its pods form a cluster" \
   package=interop/kubernetes containers="TestTheChartRuns" \
-  tests="TestTheChartIsValid TestAnUpgradeEnablesNothing TestTheNotesWarnAboutBackups TestTheNotesSayWhatThePageSays TestTheChartRuns" \
-  pages="containers" tools="helm" covers="scripts/package/helm/ cmd/internal/config/ cmd/internal/commands/server/pod Dockerfile scripts/image.sh"
+  tests="TestTheChartIsValid TestAnUpgradeEnablesNothing TestTheNotesWarnAboutBackups TestTheNotesSayWhatThePageSays TestTheChartRuns"
 part helm-recovery "the chart's pods come back from a lost majority and from a total loss" \
-  package=interop/kubernetes tests="TestThePodsRecover" containers="TestThePodsRecover" pages="containers recovery" tools="helm" \
-  covers="scripts/package/helm/ cmd/internal/guide/ cmd/internal/commands/server/(pod|files) cmd/internal/datadir/group Dockerfile scripts/image.sh"
+  package=interop/kubernetes tests="TestThePodsRecover" containers="TestThePodsRecover"
 part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
-  package=interop/pkcs11 tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
-  pages="pkcs11 ssh" install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd" covers="$p11"
+  package=interop/pkcs11 \
+  tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
+  install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd"
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
-  package=interop/pkcs11 tests="TestThePagesOnReleases" pages="sign-software" tools="cosign" \
-  install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive" \
-  covers="$p11 $transit cmd/internal/commands/keys/openpgp cmd/internal/commands/keys/pgp cmd/internal/commands/access/request"
+  package=interop/pkcs11 tests="TestThePagesOnReleases" \
+  install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" \
-  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" pages="storage" covers="$kmip" \
+  package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" \
   install="jq sqlite3 $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
 part kmip-clients "OpenSSL accepts appliances' certificates; kmip-go and OpenBao's seal encrypt by KMIP" \
-  package=interop/kmip tests="TestKMIPGo TestOpenBaosSeal TestAppliances TestAReplicaKeepsTheAlert" install="jq openssl $pykmip" \
-  covers="$kmip vault/identity/pki/ vault/identity/members/appliances cmd/internal/commands/credentials/renew"
+  package=interop/kmip tests="TestKMIPGo TestOpenBaosSeal TestAppliances TestAReplicaKeepsTheAlert" \
+  install="jq openssl $pykmip"
 part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" \
-  package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" covers="$kmip interop/ceph/" \
+  package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
-part sops "SOPS keeps secrets in a git repository" \
-  package=interop/vault tests="TestSOPS" pages="secrets" tools="sops" covers="$transit"
+part sops "SOPS keeps secrets in a git repository" package=interop/vault tests="TestSOPS"
 part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" \
-  package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" pages="aws" covers="$aws" \
+  package=interop/aws tests="TestTheAWSCLIAndBoto3 TestTheGoSDK TestAnExternalKeyStore" \
   install="jq iproute2:ip awscli:/usr/bin/aws $boto3"
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" \
-  package=interop/balancer pages="datacenters" install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy" \
-  covers="transport/kmip/server transport/pipeline/http transport/pipeline/protocol transport/pages vault/authority vault/identity/members/hosts"
+  package=interop/balancer install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy"
 part programs "hvac, boto3, PyJWT, curl and Java run the examples for applications, also through the agent's port" \
-  package=interop/programs pages="programs" install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3 $pyjwt" \
-  covers="transport/agent/ transport/client/(jw|file|renewal) cmd/internal/commands/dev/ cmd/internal/commands/integrations/agent"
-part aws-sops "SOPS encrypts through the AWS KMS API" \
-  package=interop/aws tests="TestSOPS" pages="aws" tools="sops" install="iproute2:ip" covers="$aws"
-part aws-cosign "cosign signs through the AWS KMS API" \
-  package=interop/aws tests="TestCosign" pages="aws" tools="cosign" install="iproute2:ip" covers="$aws"
+  package=interop/programs install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3 $pyjwt"
+part aws-sops "SOPS encrypts through the AWS KMS API" package=interop/aws tests="TestSOPS" install="iproute2:ip"
+part aws-cosign "cosign signs through the AWS KMS API" package=interop/aws tests="TestCosign" install="iproute2:ip"
 part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" \
-  package=interop/tang pages="storage" install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup" \
-  covers="transport/tang/ transport/pipeline/plain vault/tang fsm/tang cmd/internal/commands/integrations/tang"
+  package=interop/tang install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
   package=interop/vault \
   tests="TestLibraries TestLogins TestTheSealOfOpenBao TestKeysMoveOver TestTheRequestsOfTerraform TestTerraformReadsBackWhatItWrote" \
-  pages="vault-api move-from-vault" install="jq" covers="$transit vault/identity/oidc/"
+  install="jq"
 part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" \
-  package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens" covers="$transit vault/derived hsm/soft/derived"
+  package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens"
 part hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit keys" \
-  package=interop/vault tests="TestHvac" pages="vault-api" install="jq $hvac" covers="$transit"
+  package=interop/vault tests="TestHvac" install="jq $hvac"
 part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" \
-  package=interop/vault tests="TestAnsible" pages="vault-api" covers="$transit" \
+  package=interop/vault tests="TestAnsible" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
 part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" \
-  package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" covers="$transit interop/ceph/" \
+  package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
 part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader and a restore" \
-  package=interop/mariadb pages="storage" install="jq $mariadb_libraries" \
-  unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin" \
-  covers="$transit transport/pipeline/http vault/objects fsm/object cmd/internal/commands/integrations/mariadb"
+  package=interop/mariadb install="jq $mariadb_libraries" \
+  unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin"
