@@ -2,7 +2,7 @@
 version: "2"
 run:
   build-tags: [docs]
-  allow-parallel-runners: true # every checkout has its own cache
+  allow-parallel-runners: true # several checkouts may be checked at the same time
 linters:
   default: standard
   enable: [lll, misspell] # misspell has no locale, so it accepts British spelling

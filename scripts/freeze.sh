@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 read -r number commit level < <(newest_release)
 source=$(released_source "$commit")
 stored=cmd/conclave/testdata/release-${commit:0:8}
-entries=fsm/testdata/release-${commit:0:8}/entries.cbor.gz
+recorded=fsm/testdata/release-${commit:0:8}
 
 # close_list DIRECTORY EXTENSION moves the lines that the release had in its list "unreleased" to a list with its number.
 close_list() {
@@ -20,11 +20,12 @@ close_list() {
 }
 
 [ -e "$stored" ] || cmd/conclave/testdata/write-corpus.sh "$program" "$stored"
-[ -e "$entries" ] || scripts/replay.sh corpus "$entries"
+[ -e "$recorded/entries.cbor.gz" ] || scripts/replay.sh corpus "$recorded/entries.cbor.gz"
+[ -e "$recorded/words.sum" ] || go test -vet=off -run TestWordsAreThoseOfTheRelease ./fsm -freeze-words "$PWD/$recorded"
 go test -vet=off -run 'OfAReleasedLevel' ./fsm -freeze "$level"
 close_list cmd/conclave/testdata/interfaces txt
 close_list scripts/schema/testdata schema
 
-for file in $(find "$stored" "$entries" fsm/testdata/level-"$level".* -type f | LC_ALL=C sort); do
+for file in $(find "$stored" "$recorded" fsm/testdata/level-"$level".* -type f | LC_ALL=C sort); do
   grep -q "  $file\$" scripts/corpus.sum || sha256sum "$file" >>scripts/corpus.sum
 done

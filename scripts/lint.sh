@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Release 0.4. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
-baseline=f1a74463b6440ce2ac956a7cac945c5399aff87f
+# Release 0.5. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
+baseline=057f50653f978de33e9579df01c7f4b13e54dd71
 git cat-file -e "$baseline^{commit}" 2>/dev/null ||
   { echo "this check needs commit ${baseline:0:8} from the git history; use a full clone, or run git fetch --unshallow" >&2; exit 1; }
 
@@ -43,8 +43,8 @@ for module; do
   [ -f "$module/go.mod" ] || { echo "$module is not the directory of a Go module" >&2; exit 2; }
 done
 new_lines >"$work/new.patch"
+# The linter keeps its cache in the user's cache directory. This version stores relative paths there, so clones can share it.
 linter=$(go tool -n -modfile=scripts/tools/golangci-lint/go.mod golangci-lint)
-export GOLANGCI_LINT_CACHE=$root/.cache/golangci-lint # cached findings hold absolute paths, so checkouts must not share them
 
 # Only packages with new lines are loaded: the dependencies of some tests in interop take minutes.
 declare -A directories

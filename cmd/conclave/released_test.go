@@ -135,8 +135,16 @@ func custodianFilesOpen(s *shell, _ releases.Release) {
 // dataDirectoryServes starts a node on the old token, snapshot, raft log, lifecycle log and usage log.
 func dataDirectoryServes(s *shell, release releases.Release) {
 	s.configure("data")
+	if release.Level >= 4 {
+		s.dropArchivedUses()
+	}
 	s.serve()
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
+	if release.Level >= 4 {
+		s.callersAreRemembered()
+		s.prints("key show held -o json", `"destruction_held_for":"asked"`)
+		s.level4Works()
+	}
 	s.keysWork()
 	if release.Level >= 3 {
 		s.level3Works()
@@ -163,6 +171,9 @@ func backupRestores(s *shell, release releases.Release) {
 	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
 	s.serve()
 	s.keysWork()
+	if release.Level >= 4 {
+		s.level4Works()
+	}
 	if release.Level >= 3 {
 		s.releaseWallets(level3Wallets)
 		s.level3Works()

@@ -230,10 +230,29 @@ post v1/sys/mounts/shop '{"type": "transit", "options": {"class": "lasting"}}'
 jq '{keys: [. + {kid: "1"}]}' corpus/tang/request.json >jwks.json
 conclave provider add k8s --preset kubernetes --issuer "https://$CONCLAVE_ADDR" --audience conclave --jwks-file jwks.json
 conclave passkey address https://vault.example.com
-conclave export --policy >corpus/policy.yaml
 
-# A node that has no backup saves one when it starts. Then come an object and a key that only the increment has, and a restriction that
-# only the file of restrictions has.
+# Feature level 4: two destructions in a class that protects versions in use. A call holds one, and the other has an override.
+conclave class create protected --originator-period 0 --recipient-period 0 --rotate-every 0 --protect-in-use 90d
+for key in held overridden; do conclave key create $key --algorithm hmac-sha256 --class protected >/dev/null; done
+conclave mac overridden --in $made/message >/dev/null
+for key in held overridden; do
+  conclave key rotate $key >/dev/null
+  conclave key deactivate $key --version 1 --reason 'for the corpus' >/dev/null
+done
+conclave key destroy overridden --version 1 --after 3650d --override-in-use --reason 'for the corpus' >/dev/null
+conclave key destroy held --version 1 >/dev/null
+conclave verify-mac held --version 1 --in $made/message --mac "$(cat $made/hmac-sha256.mac)" || [ $? -eq 8 ]
+held() { conclave key show held -o json | grep '"destruction_held_for":"asked"'; }
+until_ok held
+
+# A copy in the form that 0.5 added, a key set that verifiers keep, and the callers that the usage summary names.
+conclave key export copied --for aws --form rsa-oaep-sha1 --to cloud.der --fingerprint "$(sha256sum cloud.der | cut -c -64)" \
+  --out sha1.bin --destination arn:aws:kms:eu-west-2:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
+conclave key public ecdsa-p256 --jwks >$made/ecdsa-p256.jwks
+conclave key dependants data --version 1 -o json >corpus/log/data.dependants
+
+# A node that has no backup saves one when it starts. Then come a class, an object and a key that only the increment has, and a
+# restriction that only the file of restrictions has.
 stop
 echo 'backup: {every: 24h, directory: backups}' >>n1.yaml
 start
@@ -243,14 +262,17 @@ until_ok conclave health --config n1.yaml --service serving
 saved() { find backups -name '*.backup' | grep .; }
 until_ok saved
 backup=$(saved)
+conclave class create late --protect-in-use 30d
+conclave export --policy >corpus/policy.yaml
 object late "$aes"
 create late aes-256-gcm
 touch added
 conclave encrypt late $made/message --out $made/late.ciphertext
 incremented() { find backups -name '*.increment' -newer added | grep .; }
 until_ok incremented
+touch restricted # the new class may have caused an earlier file
 conclave key suspend ecdsa-p521 --reason 'after the backup'
-until_ok test -e "${backup%.backup}.restrictions"
+until_ok test "${backup%.backup}.restrictions" -nt restricted
 cp "${backup%.backup}.increment" corpus/cluster.increment
 cp "$backup" corpus/cluster.backup
 cp "${backup%.backup}.restrictions" corpus/cluster.restrictions

@@ -61,6 +61,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	if c.release.Level >= 3 {
 		s.fillLevel3()
 	}
+	if c.release.Level >= 4 {
+		s.fillLevel4()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -199,6 +202,9 @@ func (s *contents) intact() {
 		}
 		if s.release.Level >= 3 {
 			s.level3Works(n)
+		}
+		if s.release.Level >= 4 {
+			s.level4Works(n)
 		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
