@@ -3,8 +3,8 @@
 // A decoder drops the spare bits of the last character, which an encoder sets to zero (RFC 4648 §3.5). If a caller forgets to encode
 // 123456789012345, the value therefore decrypts as 123456789012344=, and shares its signatures and MACs with three other numbers.
 //
-// The protocols check plaintexts and messages. They do not check contexts and associated data, because stored ciphertexts must keep
-// opening with the spelling that made them.
+// The protocols check plaintexts and messages. They do not check contexts, associated data or a message that is being
+// verified, because stored ciphertexts, signatures and MACs must keep working with the spelling that made them.
 package base64bits
 
 import (

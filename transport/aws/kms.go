@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // KMSTarget, followed by an operation, is the header X-Amz-Target. KMSContentType is that of requests and answers.
@@ -138,7 +139,8 @@ func decodeKMS[Request kmsRequest](body []byte) (*Request, error) {
 	case syntax || errors.Is(err, io.ErrUnexpectedEOF), err == nil && len(bytes.TrimSpace(body[decoder.InputOffset():])) > 0:
 		return nil, raise(serializationError, "the request is not one JSON object")
 	case err != nil:
-		return nil, raise(validationError, "a parameter is unknown or has the wrong form: %.200s", strings.TrimPrefix(err.Error(), "json: "))
+		cause := strings.TrimPrefix(textfile.JSONError(err).Error(), "json: ")
+		return nil, raise(validationError, "a parameter is unknown or has the wrong form: %.200s", cause)
 	}
 	return request, (*request).refuse()
 }

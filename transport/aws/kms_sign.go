@@ -56,6 +56,7 @@ func (s *kms) sign(ctx context.Context, q *signRequest) (reply signReply, err er
 
 type verifyRequest struct {
 	signRequest
+	Message   []byte // hides the embedded field, so that trailing bits are accepted
 	Signature []byte
 }
 
@@ -63,6 +64,7 @@ func (s *kms) verify(ctx context.Context, q *verifyRequest) (reply signReply, er
 	if err := sized("Signature", q.Signature, maxCiphertext); err != nil {
 		return reply, err
 	}
+	q.signRequest.Message = q.Message
 	err = s.withSigner(ctx, &q.signRequest, fsm.OpVerify, func(k *key, asked *vaultpb.SignRequest) error {
 		done, err := s.crypto.Verify(ctx, &vaultpb.VerifyRequest{
 			Name: k.name, Data: asked.GetData(), Prehashed: asked.GetPrehashed(), Scheme: asked.GetScheme(), Signature: q.Signature,
@@ -121,13 +123,15 @@ func (s *kms) generateMAC(ctx context.Context, q *macRequest) (reply macReply, e
 
 type verifyMACRequest struct {
 	macRequest
-	Mac []byte
+	Message []byte // as in verifyRequest
+	Mac     []byte
 }
 
 func (s *kms) verifyMAC(ctx context.Context, q *verifyMACRequest) (reply macReply, err error) {
 	if err := sized("Mac", q.Mac, maxCiphertext); err != nil {
 		return reply, err
 	}
+	q.macRequest.Message = q.Message
 	err = s.withMAC(ctx, &q.macRequest, fsm.OpVerifyMAC, func(k *key) error {
 		done, err := s.crypto.VerifyMac(ctx, &vaultpb.VerifyMacRequest{Name: k.name, Data: q.Message, Mac: q.Mac})
 		reply = macReply{KeyID: keyARN(k.id), MacAlgorithm: q.MacAlgorithm, MacValid: true}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // XKSPath is what Amazon's setting XksProxyUriPath must be.
@@ -124,7 +125,7 @@ func parseXKSRequest(body []byte, keyID string) (*xksRequest, error) {
 	}
 	switch err := json.Unmarshal(body, q); {
 	case err != nil:
-		return q, raise(validationError, "the request is not JSON of the specified form: %v", err)
+		return q, raise(validationError, "the request is not JSON of the specified form: %v", textfile.JSONError(err))
 	case q.Metadata.RequestID == "" || q.Metadata.Operation == "":
 		return q, raise(validationError, "requestMetadata must have kmsRequestId and kmsOperation")
 	case q.Metadata.Principal == "" && keyID != "":

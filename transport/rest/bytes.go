@@ -17,7 +17,8 @@ import (
 	"github.com/conclave-vault/conclave/internal/vaulttext"
 )
 
-// This file has the two rules for byte strings that protojson lacks. A plaintext or a message must come from a base64 encoder.
+// This file has the two rules for byte strings that protojson lacks. A plaintext or a message must come from a base64 encoder,
+// unless it is being verified.
 // A ciphertext of Vault's API may be given as it is, and a rewrap then answers in the same form.
 
 // requestBody remembers, for the reply, how the request wrote its ciphertexts.
@@ -39,10 +40,13 @@ func withRequestBody(r *http.Request) *http.Request {
 func checkBytes(text []byte, message protoreflect.MessageDescriptor) (checked []byte, vaultText bool, err error) {
 	copied := 0
 	for s := range byteStrings(text, message) {
-		switch s.field {
+		switch s.field.Name() {
 		case "plaintext", "data", "digest", "message", "transaction", "psbt":
+			if in := s.field.Parent().Name(); in == "VerifyRequest" || in == "VerifyMacRequest" {
+				continue
+			}
 			if err := base64bits.Check(string(unquote(text[s.from:s.to]))); err != nil {
-				return nil, false, fmt.Errorf("%s %w", s.field, err)
+				return nil, false, fmt.Errorf("%s %w", s.field.Name(), err)
 			}
 		case "ciphertext":
 			if value := unquote(text[s.from:s.to]); vaulttext.HasPrefix(value) {
@@ -59,7 +63,7 @@ func checkBytes(text []byte, message protoreflect.MessageDescriptor) (checked []
 
 // byteString is where a JSON text has the value of a bytes field, with its quotes.
 type byteString struct {
-	field    protoreflect.Name
+	field    protoreflect.FieldDescriptor
 	from, to int
 }
 
@@ -89,7 +93,7 @@ func byteStrings(text []byte, root protoreflect.MessageDescriptor) iter.Seq[byte
 				isBytes := inner.member != nil && inner.member.Kind() == protoreflect.BytesKind
 				if bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":")) {
 					inner.member = fieldNamed(inner.message, string(unquote(text[i:end])))
-				} else if isBytes && !yield(byteString{inner.member.Name(), i, end}) {
+				} else if isBytes && !yield(byteString{inner.member, i, end}) {
 					return
 				}
 				i = end - 1
@@ -142,7 +146,7 @@ func markReply(ctx context.Context, reply proto.Message) (any, error) {
 func (r vaultTextReply) restore(text []byte) (restored []byte) {
 	copied := 0
 	for s := range byteStrings(text, r.message.ProtoReflect().Descriptor()) {
-		if s.field != "ciphertext" {
+		if s.field.Name() != "ciphertext" {
 			continue
 		}
 		value, _ := base64.StdEncoding.AppendDecode(nil, unquote(text[s.from:s.to])) // protojson wrote it

@@ -32,7 +32,7 @@ func FuzzPlaintextsAreJudgedAsByAStrictDecoder(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, value string) {
 		quoted, _ := json.Marshal(value) // a string always encodes
-		_, _, got := checkBytes([]byte(`{"items": [{"verifyMac": {"d\u0061ta": `+string(quoted)+`}}]}`), batchRequest)
+		_, _, got := checkBytes([]byte(`{"items": [{"mac": {"d\u0061ta": `+string(quoted)+`}}]}`), batchRequest)
 		for _, encoding := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {
 			_, lax := encoding.DecodeString(value)
 			if _, strict := encoding.Strict().DecodeString(value); lax == nil && (got == nil) != (strict == nil) {

@@ -124,7 +124,7 @@ type decoder struct {
 func (d decoder) Decode(into any) error {
 	var text json.RawMessage
 	if err := d.Decoder.Decode(&text); err != nil {
-		return err
+		return syntaxError(err)
 	}
 	message := into.(proto.Message) // route.read passes nothing else
 	text, vaultText, err := checkBytes(text, message.ProtoReflect().Descriptor())
@@ -134,7 +134,10 @@ func (d decoder) Decode(into any) error {
 	if body, ok := d.body.(*requestBody); ok {
 		body.vaultText = vaultText
 	}
-	return protojson.Unmarshal(text, message)
+	if err := protojson.Unmarshal(text, message); err != nil {
+		return fieldError(err)
+	}
+	return nil
 }
 
 // named gives each request that may change or use something an id, unless it has one, and tells the client.

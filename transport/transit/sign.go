@@ -104,8 +104,7 @@ const maxSalt = 512
 
 // input is what the key signs. Vault takes SHA-256 on every curve. ECDSA reads a digest as a number, cut to the curve's size (FIPS 186-5 §6.4.1),
 // so that of another hash is the same number when it is padded or cut here.
-func (s signing) input(p *params) (data []byte, prehashed bool) {
-	data = p.message("input")
+func (s signing) input(p *params, data []byte) (_ []byte, prehashed bool) {
 	if len(p.bytes("context")) > 0 {
 		p.refuse("signing keys cannot be derived: leave context out")
 	}
@@ -172,7 +171,7 @@ func (r *request) sign(ctx context.Context) (any, error) {
 		failed: http.StatusOK, call: r.crypto.Sign,
 		ask: func(p *params) *vaultpb.SignRequest {
 			req := &vaultpb.SignRequest{Name: k.GetName(), Scheme: how.scheme, Version: version}
-			req.Data, req.Prehashed = how.input(p)
+			req.Data, req.Prehashed = how.input(p, p.message("input"))
 			return req
 		},
 		answer: func(_ *params, _ *vaultpb.SignRequest, reply *vaultpb.SignReply, err error) (result, error) {
@@ -231,7 +230,7 @@ func (r *request) verify(ctx context.Context) (any, error) {
 		return operation[*vaultpb.VerifyMacRequest, *vaultpb.VerifyReply]{
 			failed: http.StatusOK, call: r.crypto.VerifyMac,
 			ask: func(p *params) *vaultpb.VerifyMacRequest {
-				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.message("input")}
+				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.needed("input")}
 				req.Version, req.Mac = p.versioned("hmac", std)
 				return req
 			},
@@ -245,7 +244,7 @@ func (r *request) verify(ctx context.Context) (any, error) {
 		ask: func(p *params) *vaultpb.VerifyRequest {
 			req := &vaultpb.VerifyRequest{Name: k.GetName(), Scheme: how.scheme}
 			req.Version, req.Signature = how.parse(p)
-			req.Data, req.Prehashed = how.input(p)
+			req.Data, req.Prehashed = how.input(p, p.needed("input"))
 			return req
 		},
 		answer: func(_ *params, req *vaultpb.VerifyRequest, reply *vaultpb.VerifyReply, err error) (result, error) {

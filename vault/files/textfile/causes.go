@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// JSONError rewrites an error of encoding/json so that it names the field and no Go type. Other errors, and nil, are returned unchanged.
+// JSONError rewrites an error of encoding/json so that it names the field and no Go type. It quotes no value,
+// because the text may hold a secret. Other errors, and nil, are returned unchanged.
 func JSONError(err error) error {
 	var mismatch *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
@@ -22,9 +23,12 @@ func JSONError(err error) error {
 			reflect.Bool: "true or false", reflect.String: "a text in quotes", reflect.Slice: "a list",
 			reflect.Map: "an object", reflect.Struct: "an object",
 		}[mismatch.Type.Kind()]
+		if mismatch.Type.AssignableTo(reflect.TypeFor[[]byte]()) {
+			form = "base64 in quotes"
+		}
 		return fmt.Errorf("%.80s must be %s", cmp.Or(mismatch.Field, "the value"), cmp.Or(form, "a whole number within its range"))
 	case errors.As(err, &syntax):
-		return fmt.Errorf("it is not valid JSON: %w", err)
+		return fmt.Errorf("it is not valid JSON near byte %d", syntax.Offset)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("it is empty or cut off")
 	}
