@@ -3,6 +3,7 @@ package keys
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -132,6 +133,32 @@ func ifUnsupported(err error, try string) error {
 	return kind.New(kind.Unsupported, err.Error(), map[string]string{kind.MetaTry: try})
 }
 
+// adviseVersion points to the primary version if the state of an earlier one has stopped its export. The cluster advises a
+// rotation, which has been done already, and which does not change the version that a repeated export to AWS sends.
+func adviseVersion(err error, k *vaultpb.Key, version uint32) error {
+	states := map[uint32]string{}
+	for _, v := range k.GetVersions() {
+		states[v.GetVersion()] = v.GetState()
+	}
+	if kind.Of(err) != kind.KeyState || states[k.GetPrimaryVersion()] != fsm.StateActive.String() {
+		return err
+	}
+	try := fmt.Sprintf("the same command with --version %d", k.GetPrimaryVersion())
+	switch states[version] {
+	case "", fsm.StatePreActive.String(), fsm.StateActive.String(), fsm.StateDeactivated.String():
+		return err // the refusal has another cause, such as the key's class
+	case fsm.StateSuspended.String():
+		try += ", or resume the earlier version (key resume)"
+	case fsm.StateDestroyScheduled.String():
+		try += ", or cancel the destruction (key cancel-destroy)"
+	}
+	metadata := map[string]string{}
+	maps.Copy(metadata, kind.Metadata(err))
+	metadata[kind.MetaTry] = try
+	message := fmt.Sprintf("key %s version %d is %s, so it cannot be exported", k.GetName(), version, states[version])
+	return kind.New(kind.KeyState, message, metadata)
+}
+
 // forCloud checks all that it can before it asks for the export, which may use up an approval.
 func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) error {
 	e, req := x.env, x.req
@@ -167,7 +194,7 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	}
 	reply, err := c.ExportKey(cmd.Context(), req)
 	if err != nil {
-		return ifUnsupported(err, plan.Alternative())
+		return ifUnsupported(adviseVersion(err, key.GetKey(), req.GetVersion()), plan.Alternative())
 	}
 	if err := x.deliverForCloud(plan, files, reply); err != nil {
 		return err
