@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -46,7 +47,7 @@ func startAgent(t *testing.T, c *client.Client) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	ended := make(chan error, 1)
-	go func() { ended <- agent.Serve(t.Context(), l, c, api.Relayed) }()
+	go func() { ended <- agent.Serve(t.Context(), l, c, api.Relayed, slog.New(slog.DiscardHandler)) }()
 	t.Cleanup(func() { must(t, <-ended) })
 	return l.Addr().String()
 }

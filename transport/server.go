@@ -34,10 +34,12 @@ func New(cfg pipeline.Config, health *Health) *Server {
 	ready := func(context.Context) error { return p.Explain(health.Ready()) }
 	certificate := func(ctx context.Context) string { return pipeline.CredentialOf(ctx).Certificate }
 	web := console.New(p.Client(), console.Node{Secret: cfg.Vault.Members.Secret, Reset: s.factorReset, Certificate: certificate})
+	caller := func(ctx context.Context) string { return string(pipeline.CredentialOf(ctx).Holder) }
+	callers := &transit.CallerLog{Logger: cfg.Logger, Caller: caller}
 	p.Accept(p.HTTP(
 		pipeline.Route{Prefix: rest.Prefix, Handler: rest.New(p.Client()), Refuse: rest.Refuse},
 		pipeline.Route{
-			Prefix: transit.Prefix, Handler: transit.New(p.Client(), ready), Refuse: transit.Refuse,
+			Prefix: transit.Prefix, Handler: transit.New(p.Client(), ready, callers), Refuse: transit.Refuse,
 			Authorization: transit.Authorization, Probe: transit.Probe, Fragile: transit.Fragile,
 		},
 		pipeline.Route{Prefix: ethereum.Prefix, Handler: ethereum.New(p.Client()), Refuse: ethereum.Refuse},

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -36,7 +37,11 @@ func switchesOf(m *fsm.Mount) *fsm.Mount {
 	if m == nil {
 		return nil
 	}
-	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: m.EffectiveOptions()}
+	options := m.EffectiveOptions()
+	if value := m.Option(vaulttext.StrictOption); value != "" {
+		options = append(options, fsm.Label{Name: vaulttext.StrictOption, Value: value})
+	}
+	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: options}
 }
 
 // Mounts lists a page of the records whose paths begin with prefix, as far as the caller has rights in their folders. The page token

@@ -8,6 +8,10 @@ import (
 	"strconv"
 )
 
+// StrictOption is the mount option that refuses the parameter encryption_context where it binds nothing, as with every
+// ciphertext in this form. The state machine stores the option like any that it does not know.
+const StrictOption = "strict_encryption_context"
+
 // Prefix begins the text form.
 const Prefix = "vault:v"
 

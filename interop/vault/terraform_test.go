@@ -23,7 +23,7 @@ func TestTerraformReadsBackWhatItWrote(t *testing.T) {
 	list := []string{"a", "b"}
 	given := &api.MountInput{
 		Type: "transit", Description: "cards", Local: true, SealWrap: true, ExternalEntropyAccess: true,
-		Options: map[string]string{"exportable": "true", "class": "manual"},
+		Options: map[string]string{"exportable": "true", "class": "manual", "strict_encryption_context": "true"},
 		Config: api.MountConfigInput{
 			DefaultLeaseTTL: "60s", MaxLeaseTTL: "0s", ForceNoCache: true, ListingVisibility: "hidden", PluginVersion: "v1.0.0",
 			AuditNonHMACRequestKeys: list, AuditNonHMACResponseKeys: list, PassthroughRequestHeaders: list, AllowedResponseHeaders: list,

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -38,15 +39,18 @@ const (
 )
 
 // Serve answers at l until ctx ends, and closes it. It passes on the RPCs for whose full name offered is true.
-func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(method string) bool) error {
+func Serve(ctx context.Context, l net.Listener, c *client.Client, offered func(method string) bool, log *slog.Logger) error {
 	r := relay{c, offered}
 	signer := ethereum.New(r)
-	return serve(ctx, ipcListener{l, func(in io.Reader, out io.Writer) { signer.ServeStream(ctx, in, out) }}, handler(r))
+	return serve(ctx, ipcListener{l, func(in io.Reader, out io.Writer) { signer.ServeStream(ctx, in, out) }}, handler(r, log))
 }
 
 // handler serves every protocol that runs over HTTP.
-func handler(r relay) http.Handler {
-	rpc, web, vault := grpc.NewServer(grpc.UnknownServiceHandler(r.answer)), rest.New(r), transit.New(r, r.ready)
+func handler(r relay, log *slog.Logger) http.Handler {
+	rpc := grpc.NewServer(grpc.UnknownServiceHandler(r.answer))
+	web := rest.New(r)
+	caller := func(context.Context) string { return "a client of this agent" } // local programs have no identity of their own
+	vault := transit.New(r, r.ready, &transit.CallerLog{Logger: log, Caller: caller})
 	signer := ethereum.New(r)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)

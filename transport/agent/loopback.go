@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -47,11 +48,14 @@ func isLoopback(host string) bool {
 
 // ServeLoopback is Serve for a port, which every user of the machine and every page in a browser can reach. Each request must have
 // the token. JSON-RPC without HTTP cannot carry one, and is not served.
-func ServeLoopback(ctx context.Context, l net.Listener, token string, c *client.Client, offered func(method string) bool) error {
+func ServeLoopback(
+	ctx context.Context, l net.Listener, token string, c *client.Client, offered func(method string) bool, log *slog.Logger,
+) error {
 	if len(token) < MinToken {
 		return errors.Join(fmt.Errorf("the token of the agent's port must have at least %d characters", MinToken), l.Close())
 	}
-	next, want := handler(relay{c, offered}), sha256.Sum256([]byte("Bearer "+token))
+	next := handler(relay{c, offered}, log)
+	want := sha256.Sum256([]byte("Bearer " + token))
 	return serve(ctx, l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch err := admit(r, want); {
 		case err == nil:

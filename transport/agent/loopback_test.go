@@ -3,6 +3,7 @@ package agent_test
 import (
 	"cmp"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -32,7 +33,9 @@ func TestThePortServesOnlyProgramsWithItsToken(t *testing.T) {
 	l, err := agent.ListenLoopback("localhost:0")
 	must(t, err)
 	ended := make(chan error, 1)
-	go func() { ended <- agent.ServeLoopback(t.Context(), l, token, c, api.Relayed) }()
+	go func() {
+		ended <- agent.ServeLoopback(t.Context(), l, token, c, api.Relayed, slog.New(slog.DiscardHandler))
+	}()
 	t.Cleanup(func() { must(t, <-ended) })
 	for _, row := range []struct {
 		path, host string

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -156,7 +157,7 @@ func TestTheAgentServesHTTPAndIPCOnOneSocket(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	l, client, ended := must(net.Listen("unix", socket)), c.Client(nil), make(chan error)
-	go func() { ended <- agent.Serve(ctx, l, client, api.Relayed) }()
+	go func() { ended <- agent.Serve(ctx, l, client, api.Relayed, slog.New(slog.DiscardHandler)) }()
 
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }
 	web := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}

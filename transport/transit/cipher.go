@@ -44,11 +44,11 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 
 // ciphertext reads a ciphertext and what it is tied to. Without Vault's prefix, it is the base64 of what Conclave's own API or
 // AWS KMS's returned, and the version is 0. Such a ciphertext may have any context pairs, for which Vault has no parameter, so
-// encryption_context is Conclave's own. Everywhere else it is an unknown parameter, which is ignored with a warning, as in Vault.
+// encryption_context is Conclave's own. Everywhere else it binds nothing: see checkEncryptionContext.
 func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string, bare *vaultpb.Bare) {
 	bound, bare = p.binding()
 	text := p.text("ciphertext")
-	if strings.HasPrefix(text, versionPrefix) {
+	if p.hasVaultCiphertext() {
 		version, b = p.versioned("ciphertext", std)
 		return version, b, bound, bare
 	}
@@ -62,13 +62,17 @@ func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string
 	if associated := bare.GetAssociatedData(); len(associated) > 0 {
 		bound = map[string]string{"associated_data": std.EncodeToString(associated)}
 	}
-	if pairs := p.pairs("encryption_context"); len(pairs) > 0 {
+	if pairs := p.pairs(encryptionContext); len(pairs) > 0 {
 		if bound != nil {
 			p.refuse("encryption_context is the whole context: leave context and associated_data out")
 		}
 		bound = pairs
 	}
 	return 0, b, bound, nil
+}
+
+func (p *params) hasVaultCiphertext() bool {
+	return strings.HasPrefix(p.text("ciphertext"), versionPrefix)
 }
 
 const unprefixedAdvice = "Without the prefix vault:v, a ciphertext counts as made by Conclave's own API or AWS KMS's. " +

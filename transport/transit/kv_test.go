@@ -147,7 +147,7 @@ func (w *world) serveHooked(method string, around func(invoke func() error) erro
 		Node: "n1", Vault: n.Vault, Listener: l, Certificate: func() *tls.Certificate { return &n.Certificate },
 		Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	}, api.New("n1", n.Vault), health.NewServer())
-	handler := transit.New(hooked{p.Client(), method, around}, nil)
+	handler := transit.New(hooked{p.Client(), method, around}, nil, nil)
 	p.Accept(p.HTTP(pipeline.Route{Prefix: "/", Handler: handler, Refuse: transit.Refuse, Fragile: transit.Fragile}))
 	ended := make(chan error, 1)
 	go func() { ended <- p.Serve(w.t.Context()) }()

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -260,8 +261,15 @@ func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) erro
 		r.warn("these settings have no effect in Conclave, and are only read back: %s", inert)
 	}
 	for _, option := range m.GetOptions() {
-		if name := option.GetName(); name != fsm.MountExportable && name != fsm.MountClass {
-			r.warn("the option %.60q has no effect in Conclave, and is only read back; exportable and class have one", name)
+		switch name := option.GetName(); name {
+		case fsm.MountExportable, fsm.MountClass:
+		case vaulttext.StrictOption:
+			if value := option.GetValue(); value != "true" && value != "false" {
+				r.warn("the option %s must be true to have an effect", name)
+			}
+		default:
+			r.warn("the option %.60q has no effect in Conclave, and is only read back; exportable, class and %s have one",
+				name, vaulttext.StrictOption)
 		}
 	}
 	ignored := map[string]bool{}

@@ -46,7 +46,11 @@ var parameters = map[string]string{
 
 // unset reports whether a value is how clients send a parameter that their user has not set.
 func (p *params) unset(name string) bool {
-	switch v := p.values[name].(type) {
+	value := p.values[name]
+	if f := p.field(name); f != nil {
+		value = f.value()
+	}
+	switch v := value.(type) {
 	case []any:
 		return len(v) == 0
 	case map[string]any:
@@ -86,8 +90,13 @@ func (r *request) checkEngine(pattern string) error {
 		unknown = append(unknown, empty...)
 	}
 	if kv2 || len(unknown) > 0 && (!known || doubtful) {
+		name := slices.Min(unknown)
+		if value, _ := r.values[name].(string); value != "" && strings.Trim(value, "=\r\n") == "" {
+			// A body of bare base64 parses as a form, in which the plaintext is the parameter's name.
+			return invalid("the body must be a JSON object or a form with this path's parameters, so nothing was done")
+		}
 		return invalid("this path belongs to the transit engine, which has no parameter %.60q here, so nothing was done. "+
-			"Conclave has no KV engine and stores no values: see conclave help vault-api", slices.Min(unknown))
+			"Conclave has no KV engine and stores no values: see conclave help vault-api", name)
 	}
 	return nil
 }

@@ -130,7 +130,8 @@ func TestNoKeyIsMadeInVain(t *testing.T) {
 		conn, answer := &watched{ClientConnInterface: w.Client(func(c *client.Config) {
 			c.Certificate, c.Timeout = append(w.callers[who], tls.Certificate{})[0], 20*time.Second
 		})}, httptest.NewRecorder()
-		transit.New(conn, nil).ServeHTTP(answer, httptest.NewRequest("PUT", transit.Prefix+mount+"/issue/web", strings.NewReader(`{"common_name": "www.example.com"}`)))
+		body := strings.NewReader(`{"common_name": "www.example.com"}`)
+		transit.New(conn, nil, nil).ServeHTTP(answer, httptest.NewRequest("PUT", transit.Prefix+mount+"/issue/web", body))
 		if answer.Code != code || conn.keys != keys || !strings.Contains(answer.Body.String(), says) {
 			t.Errorf("%s at %s: %d keys, %d %s", who, mount, conn.keys, answer.Code, answer.Body)
 		}

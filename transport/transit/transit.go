@@ -34,15 +34,17 @@ type door struct {
 	ready   func(context.Context) error
 	system  []route // by way of the door, because capabilities reads the table that it stands in
 	rsaKeys rsaMaker
+	log     *CallerLog
 }
 
 // New makes the handler. Calls go to conn, with the request's context; who calls is the business of whoever made that: see Authorization.
 // ready says why keys cannot be used, with an error of package kind. The size of a request's body must be bounded already.
-func New(conn grpc.ClientConnInterface, ready func(context.Context) error) http.Handler {
+// log may be nil.
+func New(conn grpc.ClientConnInterface, ready func(context.Context) error, log *CallerLog) http.Handler {
 	return &door{
 		keys: vaultpb.NewKeysClient(conn), crypto: vaultpb.NewCryptoClient(conn), cluster: vaultpb.NewClusterClient(conn), access: vaultpb.NewAccessClient(conn),
 		logins: vaultpb.NewLoginsClient(conn), issuers: vaultpb.NewIssuersClient(conn), ready: ready, system: system, rsaKeys: make(rsaMaker, 1),
-		objects: vaultpb.NewObjectsClient(conn),
+		objects: vaultpb.NewObjectsClient(conn), log: log,
 	}
 }
 
@@ -336,6 +338,9 @@ func (r *request) answer(ctx context.Context, found route) (any, error) {
 	r.pattern = found.pattern
 	if r.mountPath != "" && r.mountPath != "sys/tools" && found.action != public {
 		if err := r.checkMount(ctx, folderOf(r.namespace, split(r.mountPath))); err != nil {
+			return nil, err
+		}
+		if err := r.checkEncryptionContext(ctx); err != nil {
 			return nil, err
 		}
 	}

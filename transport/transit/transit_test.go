@@ -308,7 +308,7 @@ func TestAnApprovalIsForItsAssociatedData(t *testing.T) {
 }
 
 func TestTextThatIsNotUTF8IsRefused(t *testing.T) {
-	handler := transit.New(start(t).admin, func(context.Context) error { return nil })
+	handler := transit.New(start(t).admin, func(context.Context) error { return nil }, nil)
 	for name, c := range map[string]struct{ method, path, namespace, form string }{
 		"path":      {http.MethodGet, "transit/keys/%dc", "", ""},
 		"namespace": {http.MethodGet, "transit/keys/a", "\xdc", ""},
@@ -334,7 +334,7 @@ func FuzzRequests(f *testing.F) {
 		request := append(strings.SplitN(step[0], " ", 4), "")
 		f.Add(request[1], request[2], strings.ReplaceAll(request[3], "$csr", csr))
 	}
-	door := transit.New(w.admin, func(context.Context) error { return kind.New(kind.Sealed, "", nil) })
+	door := transit.New(w.admin, func(context.Context) error { return kind.New(kind.Sealed, "", nil) }, nil)
 	f.Fuzz(func(t *testing.T, method, path, body string) {
 		req, err := http.NewRequest(method, "http://node"+transit.Prefix+path, strings.NewReader(body))
 		if err != nil {

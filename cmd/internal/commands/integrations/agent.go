@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"time"
@@ -60,15 +61,16 @@ For programs that cannot use a socket, --listen serves a loopback port. Each req
 			} else if group != "" {
 				return cli.BadArgument("--group applies only to --socket", "give other users a copy of the --listen-token-file")
 			}
+			log := slog.New(slog.NewTextHandler(e.Deps.Stderr, nil))
 			g, ctx := errgroup.WithContext(cmd.Context())
 			cmd.SetContext(ctx)
 			if unix != nil {
 				e.Say("conclave agent: ready at %s", socket)
-				g.Go(func() error { return agent.Serve(ctx, unix, c, api.Relayed) })
+				g.Go(func() error { return agent.Serve(ctx, unix, c, api.Relayed, log) })
 			}
 			if port != nil {
 				e.Say("conclave agent: ready at http://%s", port.Addr())
-				g.Go(func() error { return agent.ServeLoopback(ctx, port, token, c, api.Relayed) })
+				g.Go(func() error { return agent.ServeLoopback(ctx, port, token, c, api.Relayed, log) })
 			}
 			if !noRenew {
 				credentials.KeepRenewing(e, cmd, c)
