@@ -107,11 +107,16 @@ func (c changer) keySettings() {
 func (c changer) grants() {
 	rule := oneOf(c, allow, forbid)(oneOf[fsm.Who](c, "bob", "@team", "@guests"), oneOf(c, "sign", "suspend"), "k")
 	old, who, group := rule, c.holder(oneOf(c, "b3", "b4")), oneOf(c, "team", "guests")
-	if all := c.m.State().Access().Grants(); len(all) > 0 {
-		old = oneOf(c, all...).Rule
+	var every []fsm.Rule
+	for _, g := range c.m.State().Access().Grants() {
+		every = append(every, g.Rule)
+	}
+	if len(every) > 0 {
+		old = oneOf(c, every...)
 	}
 	member := oneOf(c, who.member(), fsm.Member{Who: who.who()})
 	c.doOne(granting(rule), granting(rule), removing(old), fsm.ChangeGrants{Remove: []fsm.Rule{old}, Add: granting(rule).Add},
+		granting(rule, oneOf(c, allow, forbid)("ada", "suspend", "k")), removing(every...),
 		fsm.ChangeGroup{Name: group, Add: []fsm.Member{member}}, fsm.ChangeGroup{Name: group, Remove: []fsm.Who{who.who()}},
 		fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: c.Uint32N(3), Groups: oneOf(c, nil, []string{"treasury"})}})
 }

@@ -49,6 +49,8 @@ type restoreProperty struct {
 	random  *rand.Rand
 	claims  map[fsm.Action]string
 	covered map[fsm.Action]bool
+	// replayed has the actions that were seen to repeat a restriction.
+	replayed map[fsm.Action]bool
 }
 
 // TestARestoreLoosensNothingSilently takes random histories, and the entries that each release has recorded, which include ceremonies
@@ -57,7 +59,8 @@ func TestARestoreLoosensNothingSilently(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	p := restoreProperty{t, seed.Rand(t), restoreTable(t), map[fsm.Action]bool{}}
+	p := restoreProperty{t, seed.Rand(t), restoreTable(t), map[fsm.Action]bool{}, map[fsm.Action]bool{}}
+	p.checkExamples()
 	for level := range uint32(fsm.FeatureLevel) {
 		start := populated(t, level+1)
 		for round := range 8 * len(subjectsOfChange) {
@@ -67,6 +70,7 @@ func TestARestoreLoosensNothingSilently(t *testing.T) {
 	for _, release := range releases.Upgradable() {
 		p.checkRecorded(readTranscript(t, filepath.Join("testdata", release.Corpus(), "entries.cbor.gz")))
 	}
+	p.requireReplays()
 	for d := range fsm.Deeds() {
 		if d.Writes() && !p.covered[d.Action] {
 			t.Errorf("%s takes no part: add it to subjectsOfChange, and what it decides to factsOf", d.Action)
@@ -87,9 +91,14 @@ func (p restoreProperty) randomTimeline(s stage, subject func(changer)) timeline
 		}
 	}
 	change(c.IntN(10))
+	return p.record(&s, func() { change(1 + c.IntN(16)) })
+}
+
+// record takes a backup, and returns the entries that change then applies to the cluster.
+func (p restoreProperty) record(s *stage, change func()) timeline {
 	h, m := timeline{{state: s.m.State(), facts: factsOf(s.m.State())}}, fsm.Continue(s.m.State())
 	s.log = nil
-	change(1 + c.IntN(16))
+	change()
 	for _, entry := range s.log {
 		if next, ok := advance(p.T, m, transition{Index: m.Applied() + 1, Entry: entry}); ok {
 			next.facts = factsOf(next.state)
@@ -132,12 +141,20 @@ func (p restoreProperty) checkRecorded(all []transition) {
 	for _, action := range slices.Sorted(maps.Keys(byAction)) {
 		some := byAction[action]
 		for _, i := range p.random.Perm(len(some))[:min(len(some), 8)] {
-			h := some[i]
-			h[0].state = h[0].state.At(h[1].state.Time())
-			h[0].facts, h[1].facts = factsOf(h[0].state), factsOf(h[1].state)
-			p.check(h)
+			p.check(withFacts(some[i]))
+		}
+		if p.isReplayed(action) && !p.replayed[action] && !slices.Contains(withoutFacts, action) {
+			p.replayed[action] = slices.ContainsFunc(some, func(h timeline) bool { return p.checkReplay(withFacts(h)) })
 		}
 	}
+}
+
+// withFacts completes the timeline of one recorded entry.
+func withFacts(h timeline) timeline {
+	h[0].state = h[0].state.At(h[1].state.Time())
+	h[0].facts = factsOf(h[0].state)
+	h[1].facts = factsOf(h[1].state)
+	return h
 }
 
 // check restores with each combination of files. Each file ends at a moment of its own.
@@ -153,6 +170,7 @@ func (p restoreProperty) check(h timeline) {
 	}
 	for i := range last {
 		p.checkEntry(h[i : i+2])
+		p.checkReplay(h[i : i+2])
 	}
 	tried := map[restoreFiles]bool{}
 	for _, increment := range []int{0, increments[p.random.IntN(len(increments))]} {
@@ -237,6 +255,11 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 		first, cause := files.increment+1, reach
 		for cause >= first && h[cause-1].facts[f] == h[reach].facts[f] {
 			cause--
+		}
+		if cause >= first && len(files.read(h, cause)) > 0 && p.mustReplay(h[first-1:cause+1], f) && !isMoot(s, f) {
+			p.Errorf("with %+v, %+v is looser, although entry %d can be replayed:%s",
+				files, f, h[cause].state.Applied(), h[files.increment:reach+1])
+			return
 		}
 		excused := h[cause].action == "cluster.epoch" && f.key != "" // the epoch of a real restore holds the same keys
 		for i := first; i <= reach; i++ {
