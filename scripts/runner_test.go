@@ -87,7 +87,7 @@ func (s sandbox) commit(t *testing.T) {
 
 // machine gives a command a record of results that belongs to this test, and none of the settings of the run that called the test.
 const (
-	machine = `env -u CONCLAVE_LONG -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
+	machine = `env -u CONCLAVE_LONG -u CONCLAVE_RELEASES -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
 	runner  = machine + `scripts/test.sh `
 )
 
@@ -131,6 +131,14 @@ func TestNamedPartsRunWhateverHappenedBefore(t *testing.T) {
 	s.add(t, "../program.sh", "false; true")
 	outputHas(t, s.runs(t, runner+"--seed=7 program suite", "program suite exit 1"), `test.sh --seed 7 program\n`)
 	s.runs(t, "rm -rf .git ../program.sh; "+runner, "program exit 0")
+}
+
+func TestANamedPartCountsIfItTestedTheCommit(t *testing.T) {
+	s := slowSandbox(t)
+	s.bash(t, runner+"program")
+	s.bash(t, "touch new; "+runner+"suite; rm new")
+	s.bash(t, machine+"CONCLAVE_RELEASES=older scripts/test.sh product")
+	s.runs(t, runner+"all", "suite product exit 0")
 }
 
 func TestTheFullSuiteCountsOnlyPassesOnItsOwnCommit(t *testing.T) {

@@ -31,8 +31,8 @@ done
 [[ $seed =~ ^[1-9][0-9]{0,17}$ ]] || refuse "the seed must be a positive number of at most 18 digits, not '$seed'"
 
 case ${asked[*]:-} in
-  all) open_results; run_all; report; exit ;;
-  report) open_results; report; exit ;;
+  all) run_all; report; exit ;;
+  report) report; exit ;;
   parts) for name in "${every[@]}"; do printf '%-15s  %s\n' "$name" "${what[$name]}"; done; exit ;;
 esac
 

@@ -1,19 +1,29 @@
 # The full suite: every part on one commit. Its results are appended to a file, as lines of "PART SEED COMMIT RESULT SECONDS".
 
-# open_results sets commit and results. The file is in Go's build cache, so that another clone can continue the run.
-open_results() {
-  commit=$(git rev-parse --verify --quiet HEAD) || refuse "the full suite tests a commit, so it needs a git checkout"
-  results=$(go env GOCACHE)/conclave/results${CONCLAVE_LONG:+-long}.txt
-  mkdir -p "${results%/*}"
-  touch "$results"
-}
+results=$(go env GOCACHE)/conclave/results${CONCLAVE_LONG:+-long}.txt # there, another clone can continue the run
+commit=$(git rev-parse --verify --quiet HEAD 2>/dev/null) || commit=''
+mkdir -p "${results%/*}"
+touch "$results"
 
 # unchanged succeeds if the checkout is exactly the commit. Otherwise it says how they differ.
 unchanged() {
   local changes
+  [ -n "$commit" ] || { echo "This is not a git checkout." >&2; return 1; }
   changes=$(git status --porcelain --untracked-files=normal) || return
   [ -z "$changes" ] || { printf 'These changes are not committed:\n%s\n' "$changes" >&2; return 1; }
   [ "$(git rev-parse HEAD)" = "$commit" ] || { echo "The checkout is no longer at ${commit:0:8}." >&2; return 1; }
+}
+
+# run_and_record PART SEED records the result if it is that of the commit. With CONCLAVE_RELEASES, some parts check something else.
+run_and_record() {
+  if [ -n "${CONCLAVE_RELEASES:-}" ] || ! unchanged 2>/dev/null; then
+    run "$1" "$2"
+    return
+  fi
+  echo "$1 $2 $commit stopped 0" >>"$results" # this line stands if the run ends in any other way
+  run "$1" "$2"
+  # A failure counts even if the checkout changed, because the fuzzer saves the failing input there.
+  if [ $result = FAILED ] || unchanged 2>/dev/null; then echo "$1 $2 $commit $result $took" >>"$results"; fi
 }
 
 # seeds PART prints the seeds with which it must pass. The new seed comes from the commit, so a continued run has the same one.
@@ -50,18 +60,13 @@ remaining() {
 }
 
 run_all() {
-  local step name part_seed
+  local step
   unchanged || refuse "the full suite tests a commit; commit or remove your changes, or run parts by name"
-  unset CONCLAVE_RELEASES # it would turn three parts into copies of the part older
+  unset CONCLAVE_RELEASES
   prepare
   for step in $(remaining); do
-    name=${step%:*}
-    part_seed=${step#*:}
-    echo "$name $part_seed $commit stopped 0" >>"$results" # this line stands if the run ends in any other way
-    run "$name" "$part_seed"
-    # A failure counts even if the checkout changed, because the fuzzer saves the failing input there.
-    if [ $result = FAILED ] || unchanged 2>/dev/null; then echo "$name $part_seed $commit $result $took" >>"$results"; fi
-    unchanged || refuse "the checkout changed while $name ran; commit or undo that, and run this command again"
+    run_and_record "${step%:*}" "${step#*:}"
+    unchanged || refuse "the checkout changed while ${step%:*} ran; commit or undo that, and run this command again"
   done
   echo
 }

@@ -56,7 +56,7 @@ run_parts() {
   local name failed=()
   prepare
   for name; do
-    run "$name" "$seed"
+    run_and_record "$name" "$seed"
     [ $result != FAILED ] || failed+=("$name")
   done
   printf '\n== time\n'
