@@ -32,7 +32,7 @@ var mayMatchProse = map[string][]string{
 		"hsm/pkcs11/ckr.go codeName", "vault/audit/feed/webhook/elasticsearch.go bulkReceipt", "vault/audit/feed/webhook/webhook.go post",
 		"vault/files/textfile/causes.go RequestError", "vault/files/textfile/containers.go openPKCS7",
 		"vault/files/textfile/containers.go openPKCS8", "vault/files/textfile/jwk.go openJWK",
-		"cmd/internal/commands/access/loginflow.go Token",
+		"cmd/internal/commands/access/loginflow.go Token", "transport/rest/decodeerror.go fieldError",
 	},
 	"it withholds a text that repeats a secret": {"vault/identity/oidc/relay.go answer"},
 	"it only chooses the wording of an error, by a part that no user writes": {
