@@ -43,7 +43,8 @@ func TestCommonEditsNeitherInterruptNorWiden(t *testing.T) {
 		"a label becomes a grant":            {from: label, edit: []string{"[]", "[{who: ada, actions: [decrypt], path: a}]", "[ada]", "[]"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := startCluster(t).checkPair(c.from, strings.NewReplacer(c.edit...).Replace(c.from), false); (err != nil) != c.refused {
+			to := strings.NewReplacer(c.edit...).Replace(c.from)
+			if err := startCluster(t).checkPair(c.from, to, false, leaver{}); (err != nil) != c.refused {
 				t.Errorf("got %v", err)
 			}
 		})

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -215,7 +214,10 @@ type trial struct {
 	about    string
 	from, to *File
 	options  Options
+	leaver   leaver
 	was, is  map[question][]*fsm.Grant
+	// assured is the part of is that no kept membership can deny.
+	assured map[question][]*fsm.Grant
 }
 
 func (x trial) fail(format string, args ...any) {
@@ -267,13 +269,14 @@ func (x trial) apply(faultAt int, f fault) (writes int, err error) {
 	lock.Lock()
 	defer lock.Unlock()
 	x.checkEnd(err, refused)
+	x.checkLeaver(p, err)
 	return writes, err
 }
 
 func (x trial) checkStep(when string) {
 	has := x.allowed()
 	for q := range x.was {
-		if x.is[q] != nil && has[q] == nil {
+		if x.assured[q] != nil && has[q] == nil {
 			x.fail("both files allow %v, but it is refused %s", q, when)
 		}
 	}
@@ -314,20 +317,32 @@ func (x trial) checkEnd(result error, refused []string) {
 	}
 }
 
-// checkPair applies a file without a fault, and then with a fault at each write and a second run. It returns the first result.
-func (c testCluster) checkPair(from, to string, lift bool) error {
-	x := trial{testCluster: c, from: c.parse(from), to: c.parse(to), options: testOptions()}
+// newTrial learns what each file allows, and leaves the cluster with the old file's policy.
+func (c testCluster) newTrial(from, to string, lift bool, l leaver) trial {
+	x := trial{testCluster: c, from: c.parse(from), to: c.parse(to), options: testOptions(), leaver: l}
 	x.about = fmt.Sprintf("from: %s\nto:   %s\nlift: %t", from, to, lift)
 	if lift {
-		x.options.Lift = []string{"@red", "@blue", "@green"}
+		x.options.Lift = []string{"@red", "@blue", "@green", "@" + deniedGroup}
 		for _, g := range x.from.denies {
-			x.options.Lift = append(x.options.Lift, g.GetId())
+			if g.GetWho() != "@"+deniedGroup { // the name of the group must be enough to let its member leave
+				x.options.Lift = append(x.options.Lift, g.GetId())
+			}
 		}
 	}
 	c.force(x.to)
 	x.is = c.allowed()
+	if !lift {
+		x.rejoinGroupsWithoutGrants()
+	}
+	x.assured = c.allowed()
 	c.force(x.from)
 	x.was = c.allowed()
+	return x
+}
+
+// checkPair applies a file without a fault, and then with a fault at each write and a second run. It returns the first result.
+func (c testCluster) checkPair(from, to string, lift bool, l leaver) error {
+	x := c.newTrial(from, to, lift, l)
 	writes, result := x.apply(0, fault{})
 	if result != nil && kind.Of(result) != kind.Conflict {
 		x.fail("without a fault: %v", result)
@@ -348,6 +363,25 @@ func (c testCluster) checkPair(from, to string, lift bool) error {
 
 var pairs = flag.Int("pairs", 20, "the number of random pairs of policy files")
 
+// randomPair returns an old file and a new one.
+func randomPair(r *rand.Rand, lift bool) (from, to sample) {
+	from = vary(r, sample{})
+	to = vary(r, from)
+	if !lift { // the pipeline keeps the denies, and so their groups must stay
+		for to.Groups[1].Name != from.Groups[1].Name {
+			to = vary(r, from)
+		}
+		to.Denies = from.Denies
+	}
+	return from, to
+}
+
+func (c testCluster) text(s sample) string {
+	text, err := json.Marshal(s)
+	c.must(err)
+	return string(text)
+}
+
 func TestEveryStepKeepsAccessBetweenTheTwoFiles(t *testing.T) {
 	r, n := seed.Rand(t), *pairs
 	if testing.Short() {
@@ -355,26 +389,43 @@ func TestEveryStepKeepsAccessBetweenTheTwoFiles(t *testing.T) {
 	}
 	unordered := 0
 	for i := range n {
-		from, lift := vary(r, sample{}), i%2 == 0
-		to := vary(r, from)
-		if !lift { // the pipeline keeps the denies, and so their groups must stay
-			for to.Groups[1].Name != from.Groups[1].Name {
-				to = vary(r, from)
-			}
-			to.Denies = from.Denies
+		lift := i%2 == 0
+		// Random files hardly ever keep a member, so every third pair gets a departure.
+		var d *departure
+		if i%3 == 1 {
+			d = &departures[i/3%len(departures)]
+			lift = d.lift
+		}
+		from, to := randomPair(r, lift)
+		var l leaver
+		if d != nil {
+			l = d.addTo(r, &from, &to)
 		}
 		t.Run(fmt.Sprint("pair ", i), func(t *testing.T) {
 			c := startCluster(t)
-			one, errOne := json.Marshal(from)
-			two, errTwo := json.Marshal(to)
-			c.must(cmp.Or(errOne, errTwo))
-			if err := c.checkPair(string(one), string(two), lift); err != nil && lift {
+			if err := c.checkPair(c.text(from), c.text(to), lift, l); err != nil && lift {
 				unordered++
-				t.Logf("%v\nfrom: %s\nto:   %s", err, one, two)
+				t.Logf("%v\nfrom: %s\nto:   %s", err, c.text(from), c.text(to))
 			}
 		})
 	}
 	if unordered > 1+n/20 { // a planner that refused everything would pass all other checks
 		t.Errorf("%d of %d pairs found no order", unordered, n)
+	}
+	t.Run("coverage", func(t *testing.T) { startCluster(t).requireCoverage(r) })
+}
+
+// requireCoverage fails unless every departure reaches its outcome. A random pair may find no order before it gets that
+// far, so each departure is here the only edit of a random file, and reaches its outcome with any seed.
+func (c testCluster) requireCoverage(r *rand.Rand) {
+	for _, d := range departures {
+		from := vary(r, sample{})
+		to := from
+		l := d.addTo(r, &from, &to)
+		x := c.newTrial(c.text(from), c.text(to), d.lift, l)
+		_, err := x.apply(0, fault{})
+		if got := c.observedOutcome(l, err); got != d.want {
+			x.fail("with %s, the outcome is %q, want %q: %v", d.name, got, d.want, err)
+		}
 	}
 }
