@@ -29,3 +29,6 @@ func (g *Guard) Admit(ctx context.Context, req Request) error {
 	_, _, err := g.admit(ctx, req)
 	return err
 }
+
+// Config lets a test replace the guard's callbacks between uses.
+func (g *Guard) Config() *Config { return &g.cfg }
