@@ -58,6 +58,7 @@ func TestNobodyLosesAKeyUnannounced(t *testing.T) {
 			c.pause(1 + random.IntN(longestPause))
 		}
 		c.runJobs()
+		c.fillCoverage()
 		c.model.requireCoverage()
 	})
 }
@@ -230,19 +231,24 @@ func (c *company) replaceEndedKeys() {
 		if slices.ContainsFunc(active, func(k *ownedKey) bool { return k.workload == l }) {
 			continue
 		}
-		k := &ownedKey{workload: l, folder: fmt.Sprintf("%s-%03d", l.kind, len(c.owned))}
-		if strings.HasPrefix(l.kind, "tang") {
-			k.folder = "tang/" + k.folder
-		}
-		k.name = l.create(c, k.folder, oneOf(c.random, startingClasses))
-		if got := c.record(k).Kind().Name; got != l.kind {
-			c.t.Fatalf("%s is of the kind %s", k.name, got)
-		}
-		c.owned = append(c.owned, k)
+		k := c.createKey(l, oneOf(c.random, startingClasses))
 		for _, use := range l.uses {
 			c.startJob(k, use)
 		}
 	}
+}
+
+func (c *company) createKey(l *workload, class string) *ownedKey {
+	k := &ownedKey{workload: l, folder: fmt.Sprintf("%s-%03d", l.kind, len(c.owned))}
+	if strings.HasPrefix(l.kind, "tang") {
+		k.folder = "tang/" + k.folder
+	}
+	k.name = l.create(c, k.folder, class)
+	if got := c.record(k).Kind().Name; got != l.kind {
+		c.t.Fatalf("%s is of the kind %s", k.name, got)
+	}
+	c.owned = append(c.owned, k)
+	return k
 }
 
 func oneOf[T any](r *rand.Rand, all []T) T { return all[r.IntN(len(all))] } // any: it only picks an element

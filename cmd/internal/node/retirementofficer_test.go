@@ -140,7 +140,7 @@ func (c *company) manageKeys() {
 	}
 	c.aim(c.deck[0])
 	c.deck = c.deck[1:]
-	for _, step := range retirements { // so that every seed meets every cause
+	for _, step := range retirements { // so that most seeds meet every cause without fillCoverage
 		if c.today > simulatedDays/3 && c.model.refusals[step.cause()] < fewestRefusals {
 			c.aim(step)
 		}
