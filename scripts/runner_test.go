@@ -87,7 +87,7 @@ func (s sandbox) commit(t *testing.T) {
 
 // machine gives a command a record of results that belongs to this test, and none of the settings of the run that called the test.
 const (
-	machine = `env -u CONCLAVE_LONG -u CONCLAVE_RELEASES -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
+	machine = `env -u GOFLAGS -u CONCLAVE_LONG -u CONCLAVE_RELEASES -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
 	runner  = machine + `scripts/test.sh `
 )
 
@@ -138,6 +138,8 @@ func TestANamedPartCountsIfItTestedTheCommit(t *testing.T) {
 	s.bash(t, runner+"program")
 	s.bash(t, "touch new; "+runner+"suite; rm new")
 	s.bash(t, machine+"CONCLAVE_RELEASES=older scripts/test.sh product")
+	s.bash(t, machine+"GOFLAGS=-run=TestOne scripts/test.sh product")
+	s.runs(t, machine+"GOFLAGS=-short scripts/test.sh all", "exit 2")
 	s.runs(t, runner+"all", "suite product exit 0")
 }
 
@@ -152,7 +154,7 @@ func TestTheFullSuiteCountsOnlyPassesOnItsOwnCommit(t *testing.T) {
 	out := s.runs(t, "rm ../product.sh; "+runner+"all", "product program suite exit 0")
 	outputHas(t, out, `program +1 +`+s.head(t)+` .*passed\n`)
 	s.runs(t, "git clone -q . ../clone; cd ../clone; "+runner+"all", "exit 0")
-	s.runs(t, "git checkout -q HEAD^; "+runner+"all", "product exit 0")
+	outputHas(t, s.runs(t, "git checkout -q HEAD^; "+runner+"all", "product exit 0"), "product .*passed, after a failure")
 	s.runs(t, machine+"CONCLAVE_LONG=1 scripts/test.sh all", "program suite product exit 0")
 }
 

@@ -12,9 +12,8 @@
 # long forms, which take hours. The script needs Go. It installs the Debian packages that the tests need, and says so.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-for file in table parts products run full; do . scripts/test/$file.sh; done
-
 refuse() { echo "$*" >&2; exit 2; }
+for file in table parts products run full; do . scripts/test/$file.sh; done
 
 seed=${CONCLAVE_SEED:-1}
 asked=()

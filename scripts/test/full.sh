@@ -2,6 +2,7 @@
 
 results=$(go env GOCACHE)/conclave/results${CONCLAVE_LONG:+-long}.txt # there, another clone can continue the run
 commit=$(git rev-parse --verify --quiet HEAD 2>/dev/null) || commit=''
+[[ $results == /* ]] || refuse "the tests need Go's build cache: set GOCACHE to an absolute path"
 mkdir -p "${results%/*}"
 touch "$results"
 
@@ -14,9 +15,17 @@ unchanged() {
   [ "$(git rev-parse HEAD)" = "$commit" ] || { echo "The checkout is no longer at ${commit:0:8}." >&2; return 1; }
 }
 
-# run_and_record PART SEED records the result if it is that of the commit. With CONCLAVE_RELEASES, some parts check something else.
+# representative succeeds if a part would test the commit, and in full. Otherwise it says why not.
+representative() {
+  local narrowing=' --?(test[.])?(run|skip|short|list|overlay)[= ]'
+  [ -z "${CONCLAVE_RELEASES:-}" ] || { echo "CONCLAVE_RELEASES changes what some parts check." >&2; return 1; }
+  [[ ! " $(go env GOFLAGS) " =~ $narrowing ]] || { echo "GOFLAGS changes which tests run." >&2; return 1; }
+  unchanged
+}
+
+# run_and_record PART SEED records the result if it is that of the commit.
 run_and_record() {
-  if [ -n "${CONCLAVE_RELEASES:-}" ] || ! unchanged 2>/dev/null; then
+  if ! representative 2>/dev/null; then
     run "$1" "$2"
     return
   fi
@@ -61,8 +70,8 @@ remaining() {
 
 run_all() {
   local step
-  unchanged || refuse "the full suite tests a commit; commit or remove your changes, or run parts by name"
-  unset CONCLAVE_RELEASES
+  representative || refuse "the full suite tests all of one commit; correct the above, or run parts by name"
+  echo "You can interrupt this command, and run it again to continue."
   prepare
   for step in $(remaining); do
     run_and_record "${step%:*}" "${step#*:}"
@@ -78,6 +87,7 @@ report() {
   standing | while read -r name part_seed at result took; do
     if [ "$result" = none ]; then result='not started'
     elif [ "$at" != "$commit" ]; then result+=', on another commit'
+    elif [ "$result" = passed ] && grep -q "^$name $part_seed $commit FAILED" "$results"; then result+=', after a failure'
     fi
     printf "$format" "$name" "$part_seed" "${at:0:8}" "$took" "$result"
   done
