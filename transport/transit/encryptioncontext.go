@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,10 +21,10 @@ func (r *request) checkEncryptionContext(ctx context.Context) error {
 	if parameter == "" {
 		return nil
 	}
-	strict := r.option(vaulttext.StrictOption) == "true"
+	strict := slices.ContainsFunc(r.mount.GetOptions(), isStrictOption)
 	r.log.warn(ctx, r.pattern, r.key(), strict)
 	problem := parameter + " binds nothing here: it applies only to decrypting or rewrapping a ciphertext of Conclave's " +
-		"or AWS KMS's API. To bind a value, pass context when you encrypt and decrypt it"
+		"or AWS KMS's API. To bind a value, pass context, as one base64 string, when you encrypt and decrypt it"
 	if strict {
 		return invalid("%s. Nothing was done, because the mount has the option %s", problem, vaulttext.StrictOption)
 	}
@@ -51,7 +52,7 @@ func (r *request) ignoredEncryptionContext() string {
 	return ""
 }
 
-// A program repeats its mistake in every request, so each caller gets one line for each route in a warningPeriod.
+// A program repeats its mistake in every request, so the same line is written only once in a warningPeriod.
 // maxWarnings bounds the lines, and the memory, of all callers in that period.
 const (
 	warningPeriod = time.Hour
@@ -69,15 +70,19 @@ type CallerLog struct {
 	warned map[callerRoute]bool
 }
 
-type callerRoute struct{ caller, route string }
+type callerRoute struct {
+	caller, route, key string
+	refused            bool // a refusal must not hide that a later value was encrypted unbound
+}
 
 func (l *CallerLog) warn(ctx context.Context, route, key string, refused bool) {
 	if l == nil {
 		return
 	}
-	if caller := l.Caller(ctx); l.due(callerRoute{caller, route}, time.Now()) {
+	line := callerRoute{l.Caller(ctx), route, fmt.Sprintf("%.256s", key), refused}
+	if l.due(line, time.Now()) {
 		l.Logger.WarnContext(ctx, "encryption_context binds nothing",
-			"caller", caller, "route", route, "key", fmt.Sprintf("%.256s", key), "refused", refused)
+			"caller", line.caller, "route", route, "key", line.key, "refused", refused)
 	}
 }
 

@@ -82,6 +82,7 @@ func TestAnEncryptionContextThatBindsNothing(t *testing.T) {
 	w.expect(400, "binds nothing", "owner", "PUT", "shop/encrypt/new", ignoring["encrypt/k"][0])
 	w.expect(404, "", "owner", "GET", "shop/keys/new", "")
 	w.expect(200, "binds nothing", "owner", "PUT", "shop/nested/encrypt/k", ignoring["encrypt/k"][0])
+	w.expect(200, "is off now", "owner", "PUT", "sys/mounts/shop/tune", `{"options": {"class": "standard"}}`)
 }
 
 func TestNodesAndAgentsLogWhoSendsAnIgnoredContext(t *testing.T) {
@@ -126,11 +127,12 @@ func TestNodesAndAgentsLogWhoSendsAnIgnoredContext(t *testing.T) {
 		}
 		post("", "shop/encrypt/k", 403)
 		post(token, "shop/encrypt/k", 400)
+		post(token, "shop/encrypt/k", 400)
 		post(token, "shop/encrypt/other", 400)
 		post(token, "shop/datakey/wrapped/k", 400)
 		stop()
 		w.must(nil, <-ended)
-		for text, want := range map[string]int{"binds nothing": 2, server.caller: 2, "key=shop/k": 2, "acme": 0} {
+		for text, want := range map[string]int{"binds nothing": 3, server.caller: 3, "key=shop/k": 2, "acme": 0} {
 			if strings.Count(log.String(), text) != want {
 				t.Errorf("want %q %d times in:\n%s", text, want, &log)
 			}

@@ -242,6 +242,10 @@ func (r mounts) write(ctx context.Context) (any, error) {
 	return nil, err
 }
 
+func isStrictOption(option *vaultpb.Label) bool {
+	return option.GetName() == vaulttext.StrictOption && option.GetValue() == "true"
+}
+
 // tune reads the settings that a record keeps, and warns about all others. Enabling has some of them in config.
 func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) error {
 	if r.has("description") {
@@ -257,8 +261,12 @@ func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) erro
 			}
 		}
 	}
+	wasStrict := slices.ContainsFunc(m.GetOptions(), isStrictOption)
 	if inert := r.readSettings(m, config); len(inert) > 0 {
 		r.warn("these settings have no effect in Conclave, and are only read back: %s", inert)
+	}
+	if wasStrict && !slices.ContainsFunc(m.GetOptions(), isStrictOption) {
+		r.warn("the option %s is off now, because options replaces all of a mount's options", vaulttext.StrictOption)
 	}
 	for _, option := range m.GetOptions() {
 		switch name := option.GetName(); name {
