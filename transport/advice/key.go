@@ -76,7 +76,8 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		kept += ".\nCopies of it under other names are disabled too, and so are logins that depend on it"
 	}
 	next := "Create a new version with: " + suggest.Command("conclave key rotate %s", k.GetName())
-	if KindOf(k).Rotation < fsm.RotatesByHand {
+	replaced := version != 0 && version != k.GetPrimaryVersion() && fsm.StateNamed(k.GetState()) == fsm.StateActive
+	if replaced || KindOf(k).Rotation < fsm.RotatesByHand {
 		next = "For the next steps, run: " + suggest.Command("conclave incident %s", k.GetName())
 	}
 	return strings.TrimSpace(fmt.Sprintf("%d of %d versions of key %s will be disabled permanently (%s), and this cannot be undone: "+
