@@ -23,6 +23,7 @@ type VersionDependants struct {
 	RecordedSince time.Time
 	Gaps          []UseGap
 	Earlier       []EarlierCaller
+	Remainder     Remainder
 
 	HeldBy       dependence.Obstacle
 	Certificates Unexpired
@@ -131,6 +132,7 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 // hideNames leaves when the version was last used, and when the record has gaps.
 func (d *VersionDependants) hideNames() {
 	d.Hidden, d.VersionUse, d.Earlier = true, VersionUse{}, nil
+	d.Remainder.Callers = nil
 	for i, gap := range d.Gaps {
 		d.Gaps[i] = UseGap{Gap: gap.Gap}
 	}

@@ -126,6 +126,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
 		names := policy.Authorize(s, c, fsm.ReadUses, fsm.Resource{}) == nil || may(fsm.ReadGrants)
 		certificates := unexpiredOf(s, k.Name, fsm.TimeOf(now))
+		remainders := remaindersOf(k, record)
 		for _, v := range chosen[i] {
 			if lines >= maxDependantLines {
 				page.Next = fmt.Sprintf("%s%d:%s", withinKey, v.Version, k.Name)
@@ -133,8 +134,10 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			}
 			d := dependantsOf(s, k, v.KeyVersion, record)
 			d.Ends, d.Certificates = v.ends, certificates[v.Version]
+			d.Remainder = remainders[v.Version]
 			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
-			if d.Obstacles = d.obstacles(s, k, idleSince); names {
+			d.Obstacles = d.obstacles(s, k, idleSince)
+			if names {
 				policy.Note(ctx, fsm.ReadUses)
 			} else {
 				d.hideNames()

@@ -104,7 +104,7 @@ var retirements = []retirement{
 		lines: []string{"class create NEW --from CLASS", "key set-class KEY NEW", "class update NEW" + shortPeriods}},
 	{name: "bulk set-class", lines: []string{"bulk set-class --prefix KEY --to yearly"}, later: recipientEnd,
 		aims: func(_ *job, k *fsm.Key, _ *fsm.KeyVersion) bool { return k.Class == "lasting" }},
-	{name: "bulk retire", lines: []string{"bulk retire --all --idle-for 30d --reason rotated --destroy"},
+	{name: "bulk retire", lines: []string{"bulk retire --all --idle-for 30d --reason rotated --destroy --include-unfinished"},
 		aims: func(*job, *fsm.Key, *fsm.KeyVersion) bool { return true }},
 }
 

@@ -39,6 +39,7 @@ type job struct {
 	Class        string            `json:"class,omitempty"`
 	IdleFor      time.Duration     `json:"idle_for_ns,omitempty"`
 	Destroy      bool              `json:"destroy,omitempty"`
+	Unfinished   bool              `json:"include_unfinished,omitempty"`
 	Keys         []chosenKey       `json:"keys"`
 }
 
@@ -188,6 +189,8 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 	case "retire":
 		cli.SpanFlag(c, &todo.IdleFor, "idle-for", "how long a version must have no recorded use, for example 90d; allow for yearly jobs")
 		f.BoolVar(&todo.Destroy, "destroy", false, "also schedule their destruction, after the waiting period of their class")
+		f.BoolVar(&todo.Unfinished, "include-unfinished", false,
+			"also retire idle versions that stored data or a signer may still need; with --destroy, that data is lost")
 		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
 		cli.Required(c, "idle-for")
 		cli.Required(c, "reason")

@@ -156,6 +156,8 @@ func (d *journalDecoder) job(j *job) error {
 		"idle_for_ns":   func() error { return d.Decode(&j.IdleFor) },
 		"destroy":       func() error { return d.Decode(&j.Destroy) },
 		"keys":          func() error { return d.each('[', func() error { return d.key(j) }) },
+
+		"include_unfinished": func() error { return d.Decode(&j.Unfinished) },
 	}
 	return d.each('{', func() error {
 		name, err := d.Token()

@@ -35,6 +35,14 @@ func (j job) retirement(v *vaultpb.VersionDependants) (all []vaultpb.KeyAction) 
 	return all
 }
 
+// unfinished says why the job leaves a version that it would otherwise retire as idle, or returns "".
+func (j job) unfinished(v *vaultpb.VersionDependants) string {
+	if j.Unfinished || len(j.retirement(v)) == 0 || len(v.GetObstacles()) > 0 {
+		return ""
+	}
+	return advice.Unfinished(v, j.Destroy)
+}
+
 // idle returns those of a key's old versions that the job retires, and says why the others stay.
 func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool) (idle []*vaultpb.VersionDependants, staying []string) {
 	for _, v := range old {
@@ -44,6 +52,8 @@ func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool)
 			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), advice.Verdict(v, time.Now().Add(-j.IdleFor))))
 		case j.Destroy && v.GetNeedsOverride():
 			staying = append(staying, fmt.Sprintf("version %d stays (its class protects it as in use)", v.GetVersion()))
+		case j.unfinished(v) != "":
+			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), j.unfinished(v)))
 		case !confirmed(v.GetVersion()):
 			staying = append(staying, fmt.Sprintf("version %d stays (it was not idle when the job began)", v.GetVersion()))
 		default:
@@ -102,6 +112,12 @@ func (j job) planRetirement(
 		}
 	}
 	impact.Say(e, retired)
+	kept := slices.DeleteFunc(answer.Items, func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) == "" })
+	if len(kept) > 0 {
+		warnOfUnfinished(e, "skipping "+plain.Count(len(kept), "idle version")+" that these callers may still need", kept)
+		e.Say("have them rewrap their data, or sign with the new version; if they confirm that they need nothing, " +
+			"add --include-unfinished")
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
 func keyDependants(e *cli.Env) *cobra.Command {
@@ -22,7 +24,7 @@ func keyDependants(e *cli.Env) *cobra.Command {
 		Use: "dependants [NAME]", Aliases: []string{"dependents"}, Short: "Show what depends on each version of one key or of many",
 		Long: "Show what depends on key versions: their callers, however long ago they called, and what needs a key without calling. " +
 			"Stored ciphertexts and offline verifiers cannot be seen.\n\n" +
-			"With --old and --idle-for, the list shows which versions conclave bulk retire would retire, and who must still re-encrypt.",
+			"With --old and --idle-for, the list shows which versions are idle, and who must still re-encrypt.",
 		Example: "  conclave key dependants orders --version 1\n  conclave key dependants --old --idle-for 90d\n" +
 			"  conclave key dependants --ending-within 30d",
 		Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
@@ -60,6 +62,13 @@ func selecting(q *vaultpb.ListDependantsRequest, f *vaultpb.ListKeysRequest) *va
 	return q
 }
 
+func warnOfUnfinished(e *cli.Env, heading string, versions []*vaultpb.VersionDependants) {
+	finding := advice.Finding{Text: heading, Details: advice.UnfinishedByCaller(versions), Warns: true}
+	for _, line := range finding.Lines() {
+		e.Say("%s", line)
+	}
+}
+
 // showDependants prints a table for the questions that have one verdict for each version, and otherwise the whole answer.
 func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.Dependants) error {
 	switch {
@@ -84,8 +93,17 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 		since = time.Now().Add(-q.GetIdleFor().AsDuration())
 	}
 	rows := make([]any, len(answer.Items)) // any: as cli.Object holds lists
+	var unfinished []*vaultpb.VersionDependants
 	for i, v := range answer.Items {
-		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", advice.Verdict(v, since))
+		detail := advice.Verdict(v, since)
+		if why := advice.Unfinished(v, true); why != "" && !slices.Contains(v.GetObstacles(), string(dependence.Current)) {
+			detail = why + "; " + detail
+			unfinished = append(unfinished, v)
+		}
+		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", detail)
+	}
+	if len(unfinished) > 0 {
+		warnOfUnfinished(e, "these callers may still need old versions, even idle ones", unfinished)
 	}
 	for _, f := range answer.Gaps() {
 		for _, line := range f.Lines() {
