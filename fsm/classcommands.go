@@ -451,15 +451,28 @@ func (k Key) hasMaterial() bool {
 	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.State < StateDestroying })
 }
 
-// follows lists what the scheduler would do to a key under a class at once, at a time.
+// follows lists what the scheduler would do to a key under a class at once, at a time. The ends of recipient periods come
+// first, because they do the most harm. They are found by running the schedule, which has one only after the deactivation.
 func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 	var all []ClassEffect
+	add := func(v Version, kind DueKind, at Time) {
+		why := kind.String() + " was due at " + stamp(at)
+		if kind == DueProcessingEnd && k.Processes() {
+			why += ", so what this version protects becomes permanently unreadable"
+		}
+		all = append(all, ClassEffect{Key: k.Name, Version: v, Control: kind.control(), Why: why})
+	}
+	for _, l := range s.Schedule().comingLosses(k, &c) {
+		if l.Kind == DueProcessingEnd && !l.At.After(now) {
+			add(l.Version, l.Kind, l.At)
+		}
+	}
 	for _, e := range k.duesIn(&c) {
 		at := e.at.Add(c.period(e.kind))
-		if e.class == "" || at.After(now) {
+		if e.class == "" || e.kind == DueProcessingEnd || at.After(now) {
 			continue
 		}
-		all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: e.kind.String() + " was due at " + stamp(at)})
+		add(e.version, e.kind, at)
 	}
 	return all
 }

@@ -18,4 +18,5 @@ func TestAFormShowsTheDependantsOfItsVersion(t *testing.T) {
 	v.get("change?name=k&do=deactivate&version=2").says("ada: sign with version 1", "!ada: sign,")
 	v.get("change?name=k&do=suspend").says("Show what depends on it", "!ada: sign")
 	v.get("change?name=k&do=suspend&dependants=show").says("ada: sign")
+	v.get("setting?name=k&set=class&class=low").says("ada: sign, 1 time")
 }

@@ -120,6 +120,7 @@ type settingView struct {
 	Classes         []*vaultpb.Class
 	Class           string                   // the chosen one; empty: none yet
 	Check           *vaultpb.CheckClassReply // nil: the viewer may not ask for it
+	Findings        []advice.Finding
 	RequestID, Here string
 }
 
@@ -164,6 +165,10 @@ func (v *visit) previewClass(view *settingView) error {
 		return err
 	}
 	view.Class = chosen
+	q := &vaultpb.ListDependantsRequest{Name: view.Key.GetName()}
+	if answer := advice.AskDependants(v.ctx(), v, q, advice.KeyPatience); answer.Warns() {
+		view.Findings = answer.Findings()
+	}
 	if may, err := v.may(string(fsm.CheckClass), ""); !may {
 		return err
 	}
