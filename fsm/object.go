@@ -191,6 +191,34 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
+// scheduledTerm replaces the term of a name while its object awaits destruction, so that no other search meets the object.
+func scheduledTerm(term string) string {
+	return Attribute{Name: "Scheduled", Value: []byte(term)}.term()
+}
+
+// objectTerms lists the terms under which the index has a key.
+func (k *Key) objectTerms() (terms []string) {
+	switch {
+	case k.located():
+		terms = append(terms, everyObject)
+		if k.Object.Identifier != "" {
+			terms = append(terms, identifierTerm(k.Object.Identifier))
+		}
+		for _, a := range k.Object.Attributes {
+			if a.indexed() {
+				terms = append(terms, a.term())
+			}
+		}
+	case k.Object != nil && k.PrimaryVersion().State == StateDestroyScheduled:
+		for _, a := range k.Object.Attributes {
+			if a.Name == AttributeName {
+				terms = append(terms, scheduledTerm(a.term()))
+			}
+		}
+	}
+	return terms
+}
+
 // located reports whether Locate returns the key: it is an object that is not hidden, destroyed, or scheduled for destruction.
 func (k *Key) located() bool {
 	return k.Object != nil && k.Object.DestroyedAt.IsZero() && k.hasMaterial() && !k.PrimaryVersion().State.Doomed()
@@ -198,19 +226,7 @@ func (k *Key) located() bool {
 
 // indexObject adds a key's entries to the index, or with a negative number removes them.
 func (k *Key) indexObject(s *State, by int) {
-	if !k.located() {
-		return
-	}
-	terms := []string{everyObject}
-	if k.Object.Identifier != "" {
-		terms = append(terms, identifierTerm(k.Object.Identifier))
-	}
-	for _, a := range k.Object.Attributes {
-		if a.indexed() {
-			terms = append(terms, a.term())
-		}
-	}
-	for _, term := range terms {
+	for _, term := range k.objectTerms() {
 		if by < 0 {
 			s.objects.Delete(term + string(k.Name))
 		} else {
@@ -256,7 +272,18 @@ func (f ObjectFilter) term() string {
 // Objects lists by name the objects at or below a path that a filter chooses at a time, as far as Locate returns them.
 // With a name or a group in the filter, it looks only at the objects that have it. The records must not be modified.
 func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
-	prefix := f.term() + string(folder)
+	return s.objectsWith(f.term(), folder, f, now)
+}
+
+// ScheduledObjects returns the objects that a filter with a name would choose if they did not await destruction. It ignores the
+// filter's state, because such an object had to be deactivated.
+func (s *State) ScheduledObjects(folder Scope, f ObjectFilter, now Time) []*Key {
+	f.State = StateUnknown
+	return s.objectsWith(scheduledTerm(f.term()), folder, f, now)
+}
+
+func (s *State) objectsWith(term string, folder Scope, f ObjectFilter, now Time) (found []*Key) {
+	prefix := term + string(folder)
 	s.objects.Ascend(prefix, func(entry string, k *Key) bool {
 		if !strings.HasPrefix(entry, prefix) {
 			return false

@@ -38,6 +38,10 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 	}
 	if noted != nil && (seen.Key == "" || seen.Key == noted.Name) {
 		seen.Key, seen.Versions, seen.Searched = noted.Name, noted.Versions, noted.Searched
+		if noted.Refusal != nil {
+			seen.Action = noted.Use
+			seen.Err = noted.Refusal
+		}
 	}
 	switch m := r.message.(type) {
 	case *vaultpb.RevokeCertificateRequest:

@@ -310,6 +310,9 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 		return Located{}, fmt.Errorf("you have no folder of KMIP objects (conclave kmip client): %w", refusal)
 	}
 	found = slices.DeleteFunc(found, func(k *fsm.Key) bool { return policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil })
+	if len(found) == 0 {
+		o.reportScheduled(ctx, s, c, f)
+	}
 	slices.SortFunc(found, func(a, b *fsm.Key) int {
 		return cmp.Or(cmp.Compare(b.ObjectInitialDate(), a.ObjectInitialDate()), cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(b.ID, a.ID))
 	})
@@ -326,4 +329,22 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 		out.IDs[i] = fsm.KeyID(k.ObjectIdentifier())
 	}
 	return out, nil
+}
+
+// reportScheduled counts a search that found nothing as a refused use, if the object of that name awaits destruction and the
+// caller may use it. A client that knows its key only by name never gets as far as the fetch that would raise the alert.
+func (o *Store) reportScheduled(ctx context.Context, s *fsm.State, c policy.Principal, f fsm.ObjectFilter) {
+	for _, use := range []fsm.Action{fsm.OpFetch, fsm.OpObjectDecrypt} {
+		for _, folder := range policy.Folders(s, c, use) {
+			for _, k := range s.ScheduledObjects(folder, f, o.Now()) {
+				if policy.Authorize(s, c, use, s.OfKey(k.Name)) != nil {
+					continue
+				}
+				if _, err := o.cfg.Guard.Inspect(ctx, guard.Request{Caller: c, Op: use, Name: k.Name}); guard.Forbids(err) {
+					policy.NoteRefusedUse(ctx, k.Name, use, err)
+					return
+				}
+			}
+		}
+	}
 }

@@ -20,6 +20,10 @@ type NotedKey struct {
 	Name     fsm.KeyName
 	Versions []fsm.Version
 	Searched bool // the caller named none of them: see NoteSearch
+
+	// Use and Refusal are set by NoteRefusedUse.
+	Use     fsm.Action
+	Refusal error
 }
 
 // Key is nil unless NoteKey was called.
@@ -36,6 +40,13 @@ func NoteKey(ctx context.Context, name fsm.KeyName, versions ...fsm.Version) {
 		versions = slices.Concat(before.Versions, versions)
 	}
 	a.key.Store(&NotedKey{Name: name, Versions: versions})
+}
+
+// NoteRefusedUse says that a call stands for a refused use of a key, although the call itself succeeds.
+func NoteRefusedUse(ctx context.Context, name fsm.KeyName, use fsm.Action, refusal error) {
+	if a, ok := ctx.Value(AskedKey{}).(*Asked); ok {
+		a.key.Store(&NotedKey{Name: name, Versions: []fsm.Version{0}, Use: use, Refusal: refusal})
+	}
 }
 
 // AskedKey is the key under which a call's context has its *Asked.

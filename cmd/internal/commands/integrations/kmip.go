@@ -120,6 +120,7 @@ func kmipCreate(e *cli.Env) *cobra.Command {
 				return err
 			}
 			warnOfUnreadFolder(cmd.Context(), e, c, req.GetFolder())
+			warnOfReusedNames(cmd.Context(), e, c, req.GetFolder(), map[string]string{args[0]: reply.GetKey().GetName()})
 			e.WarnOfDuplicateName(reply.GetKey())
 			return e.Print(objectRow(reply.GetKey()).With("index", reply.GetIndex()))
 		}),

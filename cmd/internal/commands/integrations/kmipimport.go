@@ -113,6 +113,8 @@ func (in importing) requests(e *cli.Env, objects []objectfile.Object) (all []*va
 
 func (in importing) run(ctx context.Context, e *cli.Env, c *client.Client, requests []*vaultpb.ImportObjectRequest) error {
 	rows := []any{} // any: as cli.Object holds lists
+	holders := map[string]string{}
+	defer warnOfReusedNames(ctx, e, c, in.folder, holders) // also if the import stops halfway
 	for i, r := range requests {
 		k, result, err := importObject(ctx, c, r)
 		clear(r.GetSecret())
@@ -125,6 +127,11 @@ func (in importing) run(ctx context.Context, e *cli.Env, c *client.Client, reque
 		}
 		if result != "imported" && k.GetState() != r.GetState() {
 			e.Say("warning: %s stays %s, although the file says %s: see conclave key revoke", k.GetName(), k.GetState(), r.GetState())
+		}
+		if result == "imported" {
+			for _, name := range objectNames(k) {
+				holders[name] = k.GetName()
+			}
 		}
 		rows = append(rows, objectRow(k).With("result", result))
 	}

@@ -75,6 +75,9 @@ conclave kmip list shows it. A name that another object in the folder has is ref
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key, req.NewName = e.Flags.RequestID, args[0], args[1]
 			name := warnOfNumber(cmd.Context(), e, c, args[0])
+			if folder := fsm.KeyName(name).Folder(); folder != "" { // otherwise there is no such object
+				warnOfReusedNames(cmd.Context(), e, c, folder, map[string]string{args[1]: name})
+			}
 			if preview.Dry {
 				return preview.Show(cmd.Context(), e, c, name, 0)
 			}
