@@ -43,7 +43,16 @@ func (s Schedule) Losses(k *Key, now Time) []Loss {
 		class = new(Class)
 	}
 	all := slices.Concat(k.pastLosses(class), s.comingLosses(k, class), k.objectLosses(now))
-	return slices.DeleteFunc(all, func(l Loss) bool { return l.Kind == DueProcessingEnd && !k.Processes() })
+	return slices.DeleteFunc(all, func(l Loss) bool {
+		return l.Kind == DueProcessingEnd && !k.Processes() && !k.hasExporters()
+	})
+}
+
+// hasExporters reports whether the key was exported and may be exported again. After a version's recipient period, that
+// needs an exception. An export of any version counts, because a caller who names no version follows the rotations.
+func (k *Key) hasExporters() bool {
+	exported := func(v KeyVersion) bool { return v.Dates != nil && !v.Dates.ExportedAt.IsZero() }
+	return !k.NeverExportable && slices.ContainsFunc(k.Versions, exported)
 }
 
 // comingLosses runs the schedule on a copy of the key, because the schedule has a version's next date only after its previous one.

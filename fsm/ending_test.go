@@ -83,3 +83,29 @@ func TestLossesOutsideTheIndexOfDates(t *testing.T) {
 		t.Errorf("a tombstone has %+v, and the last destruction was at %s", got, last)
 	}
 }
+
+// After its recipient period, a version is exported only by exception. That is a loss even if the key only signs.
+func TestTheRecipientPeriodOfAnExportedSigningKeyIsALoss(t *testing.T) {
+	s := clusterAtLevel2(t)
+	class := periodClass("short", aDay, 2*aDay)
+	class.Export = true
+	s.must(fsm.CreateClass{Class: class})
+	k := newKey("k", 1)
+	k.Algorithm = "ed25519"
+	k.Class = class.Name
+	k.Material.Exportable = true
+	for _, step := range []struct {
+		command fsm.Command
+		want    bool
+	}{
+		{k, false},
+		{fsm.ExportKey{Name: k.Name, ID: k.ID, Version: 1, Form: "f", Recipient: [32]byte{1}}, true},
+		{fsm.UpdateKey{Name: k.Name, NeverExportable: true}, false},
+	} {
+		s.must(step.command)
+		listed := slices.ContainsFunc(s.losses(k.Name), func(l fsm.Loss) bool { return l.Kind == fsm.DueProcessingEnd })
+		if listed != step.want {
+			t.Errorf("after %s, the end of the recipient period is listed: %t", fsm.ActionOf(step.command), listed)
+		}
+	}
+}

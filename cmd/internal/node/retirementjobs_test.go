@@ -161,7 +161,7 @@ var (
 		}
 		return r.GetVersion(), err
 	}}
-	useExport = &keyUse{name: "export", stoppedBy: []lossEvent{exportEnd, destructionOrder}, mayPin: true,
+	useExport = &keyUse{name: "export", stoppedBy: []lossEvent{exportEnd, recipientEnd, destructionOrder}, mayPin: true,
 		call: func(c *company, j *job) (uint32, error) {
 			q := &vaultpb.ExportKeyRequest{Name: j.key.name, Version: j.version, Recipient: c.newPublicKey()}
 			r, err := c.connect(j.app).ExportKey(c.ctx(), q)
