@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,8 +26,10 @@ func warnOfReusedNames(ctx context.Context, e *cli.Env, c *client.Client, folder
 		for _, name := range names {
 			if holder := holders[name]; holder != "" && holder != k.GetName() && maybeFetched(ctx, c, k) {
 				e.Say("warning: the name %q has belonged to %s. A client that finds its key by name, such as Ceph, would "+
-					"read its existing data with the wrong key, and may report no error. Keep that name for the earlier "+
-					"object, and give %s a new one: see conclave help kmip", name, k.GetName(), holder)
+					"read its existing data with the wrong key, and may report no error. To give the name back, a "+
+					"security officer runs:", name, k.GetName())
+				e.Say("  %s", suggest.Command("conclave kmip rename %s NEW-NAME", holder))
+				e.Say("  %s", suggest.Command("conclave kmip rename %s %s", k.GetName(), name))
 			}
 		}
 		return err

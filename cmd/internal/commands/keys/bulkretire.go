@@ -112,13 +112,35 @@ func (j job) planRetirement(
 		}
 	}
 	impact.Say(e, retired)
-	kept := slices.DeleteFunc(answer.Items, func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) == "" })
-	if len(kept) > 0 {
-		warnOfUnfinished(e, "skipping "+plain.Count(len(kept), "idle version")+" that these callers may still need", kept)
-		e.Say("have them rewrap their data, or sign with the new version; if they confirm that they need nothing, " +
-			"add --include-unfinished")
-	}
+	j.warnOfRemainders(e, answer.Items, retired.Items)
 	return nil
+}
+
+// warnOfRemainders names the unfinished versions among the old ones, whether the job skips or retires them.
+func (j job) warnOfRemainders(e *cli.Env, old, retired []*vaultpb.VersionDependants) {
+	var forced []*vaultpb.VersionDependants
+	for _, v := range retired {
+		if advice.Unfinished(v, j.Destroy) != "" {
+			forced = append(forced, v)
+		}
+		if r := v.GetRemainder(); j.Destroy && r.GetRewraps() > r.GetWrites() {
+			e.Say("warning: version %d of %s has more rewraps than writes, so the counts cannot show whether data remains",
+				v.GetVersion(), v.GetKey())
+		}
+	}
+	if len(forced) > 0 {
+		warnOfUnfinished(e, "--include-unfinished selects versions that these callers may still need", forced)
+	}
+	kept := slices.DeleteFunc(slices.Clone(old), func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) == "" })
+	if len(kept) == 0 {
+		return
+	}
+	warnOfUnfinished(e, "skipping "+plain.Count(len(kept), "idle version")+" that these callers may still need", kept)
+	next := "have them rewrap their data, or sign with the new version"
+	if kept[0].GetRemainder() == nil {
+		next = "upgrade the nodes, and run this command again"
+	}
+	e.Say("%s; if the callers confirm that they need nothing, add --include-unfinished", next)
 }
 
 // retire asks again, because a job may be continued long after its plan was confirmed.
