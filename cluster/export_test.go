@@ -16,6 +16,8 @@ const (
 	MethodCall  = methodCall
 	MethodRenew = methodRenew
 	MethodEcho  = methodEcho
+
+	MethodTakeOver = methodTakeOver
 )
 
 // ServerID is what raft calls a node with a key, DER SubjectPublicKeyInfo.

@@ -18,10 +18,9 @@ const prepareEvery = 10 * time.Second
 // Raft is safe whenever an election starts, and its own timers remain the fallback.
 type failover struct {
 	node     *Node
-	start    chan<- raft.RPC // raft's requests
-	leader   NodeID          // the last one that this node followed
-	term     uint64          // in which it did; 0 once this node has tried to end that term
-	prepared time.Time       // when prepare last ran
+	leader   NodeID    // the last one that this node followed
+	term     uint64    // in which it did; 0 once this node has tried to end that term
+	prepared time.Time // when prepare last ran
 }
 
 func (f *failover) loop(ctx context.Context) error {
@@ -33,13 +32,19 @@ func (f *failover) loop(ctx context.Context) error {
 		case quiet > silence && f.term == n.Term() && f.chosen(silence):
 			f.term = 0
 			n.log.Warn("no member reaches the leader, and this node stands for election", "leader", string(f.leader), "silent_for", quiet)
-			select {
-			case f.start <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
-			case <-ctx.Done():
-			}
+			n.campaign(ctx)
 		}
 	}
 	return nil
+}
+
+// campaign makes a follower start an election without a pre-vote, unless ctx ends before raft takes the request.
+func (n *Node) campaign(ctx context.Context) {
+	request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
+	select {
+	case n.transport.Load().heard <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
+	case <-ctx.Done():
+	}
 }
 
 // quiet is for how long nothing has come from the leader's machine; 0 if there is no leader to replace.

@@ -18,11 +18,20 @@ func mendDisk(cfg *Config, log *slog.Logger) (*disk, error) {
 	if cfg.Storage != nil || !errors.Is(err, store.ErrDamaged) {
 		return d, err
 	}
+	path := filepath.Join(cfg.DataDir, raftFile)
+	if cfg.Bootstrap && cfg.Recorded == 0 && store.BoltUnused(path) {
+		// As with any empty file, the node does not vote if its notes show that it once had more.
+		log.Warn("raft's log was left unfinished by the first start, and is created again", "file", path)
+		if err := os.Truncate(path, 0); err != nil {
+			return nil, err
+		}
+		return openDisk(cfg, log)
+	}
 	if !hasOthers(cfg) {
 		return nil, fmt.Errorf("%w. No other node is known to have the same data: keep a copy of the folder %s, and restore it from a "+
 			"backup of this node", err, cfg.DataDir)
 	}
-	if err := asideOf(cfg, log).put(filepath.Join(cfg.DataDir, raftFile), err); err != nil {
+	if err := asideOf(cfg, log).put(path, err); err != nil {
 		return nil, err
 	}
 	return openDisk(cfg, log)

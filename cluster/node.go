@@ -170,7 +170,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return err
 	}
 	n.raft.Store(e.raft)
-	n.failover = &failover{node: n, start: e.transport.heard}
+	n.failover = &failover{node: n}
 	servers := map[string]*grpc.Server{
 		protoNode: newPeerServer(n), protoStranger: newStrangerServer(n), protoJoin: newJoinServer(n.cfg.JoinHandler, n.port.refusals),
 	}

@@ -28,6 +28,7 @@ const (
 	methodTrial     = "/conclave.cluster.v1.Peer/Trial"     // asks the node to return a full-size message
 
 	methodCandidacy = "/conclave.cluster.v1.Peer/Candidacy" // asks how much the node is wanted as leader, and whom it reaches
+	methodTakeOver  = "/conclave.cluster.v1.Peer/TakeOver"  // the leader of a term asks the node to start an election
 
 	methodStanding = "/conclave.cluster.v1.Peer/Standing" // asks whom the node follows, whether it votes, and how far its log goes
 	// methodSuccession is for machines that are no members: it asks whether the cluster has gone on without them.

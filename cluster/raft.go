@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-vault/conclave/cluster/store"
 )
 
 const (
@@ -53,9 +55,9 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 	n.transport.Store(e.transport)
 	ctx, e.unscreen = context.WithCancel(ctx)
 	e.screening.Go(func() { e.transport.screen(ctx, n.behind.Load) })
-	if err := n.bootstrap(transport); err != nil {
+	if err := n.bootstrap(); err != nil {
 		e.closeTransport()
-		return nil, err
+		return nil, fmt.Errorf("bootstrapping raft: %w", err)
 	}
 	fsm := &commandFSM{inner: n.cfg.FSM, applied: n.NotifyApplied, restored: point.restored}
 	r, err := raft.NewRaft(n.raftConfig(), fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, e.beats)
@@ -83,22 +85,22 @@ func (n *Node) raftConfig() *raft.Config {
 	return c
 }
 
-// bootstrap makes this node the only voter of a new cluster, unless raft has been here before.
-func (n *Node) bootstrap(transport raft.Transport) error {
-	if !n.cfg.Bootstrap || n.behind.Load() {
+// bootstrap makes this node the only voter of a new cluster, unless it has a log or has seen an election.
+// It makes the two writes of raft.BootstrapCluster, which refuses to continue after a crash between them.
+func (n *Node) bootstrap() error {
+	if !n.cfg.Bootstrap || !n.disk.fresh || n.behind.Load() {
 		return nil
 	}
-	exists, err := raft.HasExistingState(n.disk.logs, n.disk.stable, n.disk.snapshots)
-	if err != nil || exists {
+	term, err := n.disk.stable.GetUint64(store.KeyCurrentTerm)
+	if term > 1 || (err != nil && !store.Absent(err)) {
+		return err
+	}
+	if err := n.disk.stable.SetUint64(store.KeyCurrentTerm, 1); err != nil {
 		return err
 	}
 	self := raft.Server{Suffrage: raft.Voter, ID: n.self, Address: raft.ServerAddress(n.advertise)}
-	err = raft.BootstrapCluster(n.raftConfig(), n.disk.logs, n.disk.stable, n.disk.snapshots, transport,
-		raft.Configuration{Servers: []raft.Server{self}})
-	if err != nil {
-		return fmt.Errorf("bootstrapping raft: %w", err)
-	}
-	return nil
+	voters := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{self}})
+	return n.disk.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: voters})
 }
 
 // stop ends raft. Connections are closed between asking it to stop and waiting for it, because its goroutines sit in them.

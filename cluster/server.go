@@ -51,7 +51,7 @@ func newPeerServer(n *Node) *grpc.Server {
 		serve(methodEcho, (*peerServer).echo), serve(methodTip, (*peerServer).tip), serve(methodVouch, (*peerServer).vouch),
 		serve(methodFence, (*peerServer).fence), serve(methodStanding, (*peerServer).standing),
 		serve(methodHere, (*peerServer).here), serve(methodCandidacy, (*peerServer).candidacy), serve(methodProbe, (*peerServer).probe),
-		serve(methodTrial, (*peerServer).trial),
+		serve(methodTrial, (*peerServer).trial), serve(methodTakeOver, (*peerServer).takeOver),
 	), s)
 	return server
 }

@@ -17,6 +17,7 @@ const transferPoll = 2 * time.Millisecond
 var (
 	errNoSuccessor  = errors.New("no other voter that answers has the whole log")
 	errNotTakenOver = errors.New("the successor did not take over in time")
+	errNotFollowing = errors.New("the successor does not follow the caller in that term")
 )
 
 // transfer is the state of this node's leadership transfer, which replaces raft's. In raft v1.7.3, a second attempt at a follower that
@@ -57,8 +58,7 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 	defer cancel()
 	refused := make(chan error, 1)
 	n.teller.all.Go(func() {
-		request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
-		if err := n.transport.Load().TimeoutNow(successor.ID, successor.Address, request, new(raft.TimeoutNowResponse)); err != nil {
+		if err := n.askToTakeOver(ctx, successor, term); err != nil && ctx.Err() == nil {
 			refused <- err
 		}
 	})
@@ -72,6 +72,34 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 		}
 	}
 	return nil
+}
+
+// askToTakeOver uses the probes' connection, which is open and never busy. Raft's transport dials if its connections are
+// in use, as they mostly are across sites, and a leader whose device fails cannot complete a handshake.
+// That transport remains for a successor that answers no probes, or whose release lacks the method (0.5 and earlier).
+func (n *Node) askToTakeOver(ctx context.Context, successor raft.Server, term uint64) error {
+	id := nodeOf(successor.ID)
+	if _, answers := n.reports()[id]; answers {
+		_, err := ask[nothing](ctx, n, n.links.probes, id, methodTakeOver, term)
+		if !errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
+			return err
+		}
+	}
+	request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
+	return n.transport.Load().TimeoutNow(successor.ID, successor.Address, request, new(raft.TimeoutNowResponse))
+}
+
+// takeOver obeys only the current leader, because guests may also call, and a request may arrive late.
+func (s *peerServer) takeOver(ctx context.Context, term *uint64) (*answer[nothing], error) {
+	n := s.node
+	if leader, _ := n.Leader(); leader != caller(ctx) || !n.follows(*term) {
+		return answered(ctx, nothing{}, errNotFollowing)
+	}
+	if n.behind.Load() {
+		return answered(ctx, nothing{}, ErrBehind)
+	}
+	n.campaign(ctx)
+	return answered(ctx, nothing{}, ctx.Err())
 }
 
 // successor returns a voter that has answered lately and has the log up to last; the zero value if there is none. If a name is given, only

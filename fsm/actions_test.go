@@ -18,7 +18,8 @@ func TestEveryActionIsWhole(t *testing.T) {
 		if !slices.Contains(objects, d.Action.On()) || d.Action.Verb() == "" || strings.ToLower(string(d.Action)) != string(d.Action) {
 			t.Errorf("%q does not say what is done to what", d.Action)
 		}
-		if d.Does == "" || d.Who == fsm.ByItself && (d.Writes() || d.Uses() || d.Traits&^(fsm.Level2|fsm.Level3) != 0) {
+		if d.Does == "" || d.Who == fsm.ByItself && (d.Writes() || d.Uses() ||
+			d.Traits&^(fsm.Level2|fsm.Level3|fsm.Level5|fsm.RestoreTraits) != 0) {
 			t.Errorf("%s needs words for people, and nobody asks for what follows by itself", d.Action)
 		}
 		if d.Who == fsm.Members != (d.Has(fsm.Reported) && d.Who != fsm.Leaders) {

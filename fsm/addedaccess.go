@@ -31,8 +31,8 @@ func (s *State) AddsAccess(e Event) bool {
 	case ActionActivate: // unless it is part of a creation
 		k := s.KeyRecordByID(KeyID(e.SubjectID))
 		return !k.lacks(e.Version) && e.Version > 0 && k.Versions[e.Version-1].CreatedAt != e.Time
-	case ActionDestroy, ActionDestroyObject, "key.destroying", "key.destroyed", "key.end-processing", "key.withdraw", "key.count-refusal",
-		"grant.start-review", "cluster.level", abortCeremony, verifyFactor:
+	}
+	if e.Action.Deed().Has(addsNoAccess) {
 		return false
 	}
 	return e.outlivesNodes() && !e.Action.Deed().Has(Restricts|Rescues) && !e.onlyTightens()

@@ -215,6 +215,12 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			l.restored = withTangMachine(t, "10.1.0.0/16", "10.2.0.0/16")
 			l.restored.raiseTo(3)
 		}
+		if _, ordered := c.(fsm.EndRenewal); ordered {
+			l.restored = newRenewing(t).stage
+		}
+		if _, signed := c.(fsm.WithdrawSignOff); signed {
+			l.restored = signedOff(t).stage
+		}
 		if _, object := c.(fsm.DestroyObject); object {
 			l.restored = clusterAtLevel2(t)
 			l.restored.must(newObject("o"))
@@ -261,6 +267,9 @@ var company = fsm.ForeignAuthority{Name: "corp", Match: "cn:{name}", Identity: "
 var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
 	fsm.ActionSetNetworks:   fsm.SetTangNetworks{Name: "tang/db1", Networks: []string{"10.1.0.0/16"}},
+
+	fsm.ActionWithdrawSignOff: fsm.WithdrawSignOff{Name: "k"},
+	fsm.ActionEndRenewal:      fsm.EndRenewal{Key: "k"},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 

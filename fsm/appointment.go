@@ -15,6 +15,28 @@ type Appointment struct {
 	DER         []byte            `cbor:"2,keyasint,omitempty"` // the certificate itself: public, and nobody's before it is recorded
 	Signatures  []RosterSignature `cbor:"3,keyasint,omitempty"`
 	Sole        bool              `cbor:"4,keyasint,omitempty"` // every other administrator is dismissed by the same entry, so that none can prevent it
+	// Approvers are reappointed instead of an administrator. Certificate, DER and Sole are then empty.
+	Approvers []Reappointment `cbor:"5,keyasint,omitempty" level:"5"`
+}
+
+// Certificates are those that the appointment records: one administrator's, or the approvers'.
+func (a Appointment) Certificates() (all []Certificate) {
+	if len(a.Approvers) == 0 {
+		a.Certificate.Origin = "" // custodians do not sign it, so it must not make the administrator an approver
+		return []Certificate{a.Certificate}
+	}
+	for _, r := range a.Approvers {
+		all = append(all, r.Certificate)
+	}
+	return all
+}
+
+// Message is what custodians sign for the appointment. The parameters are those of AppointmentMessage.
+func (a Appointment) Message(roster [32]byte, proposed uint64) []byte {
+	if len(a.Approvers) > 0 {
+		return reappointmentMessage(roster, proposed, a.Approvers)
+	}
+	return AppointmentMessage(roster, proposed, a.Certificate, a.Sole)
 }
 
 // AppointmentMessage is what custodians sign to appoint an administrator. The index of the entry that proposed it never comes again, and the
@@ -44,6 +66,8 @@ type StartAppointment struct {
 	DER         []byte        `cbor:"4,keyasint,omitempty"`
 	TTL         time.Duration `cbor:"5,keyasint,omitempty"`
 	Sole        bool          `cbor:"6,keyasint,omitempty"` // see Appointment
+
+	Approvers []Reappointment `cbor:"7,keyasint,omitempty" level:"5"` // see Appointment
 }
 
 func (StartAppointment) purpose(*State) Purpose { return PurposeAppointment }
@@ -54,13 +78,8 @@ func (c StartAppointment) apply(x *execution) error {
 		return refuse(CodeCeremony, "there are no custodians yet: create another administrator certificate on the first node (conclave init "+
 			"--again)")
 	}
-	if c.Certificate.Role != RoleAdministrator {
-		return invalid("custodians appoint only administrators; administrators issue all other certificates")
-	}
-	if err := c.Certificate.check(x, c.Certificate.appointedAt(x.state.now)); err != nil {
-		return err
-	}
-	if err := validSize("the certificate", c.DER, 1, maxCertificate); err != nil {
+	proposed, detail, err := c.proposed(x)
+	if err != nil {
 		return err
 	}
 	started, err := x.newCeremony(c.ID, PurposeAppointment, x.entry.Actor, c.Nonce, c.TTL)
@@ -68,16 +87,37 @@ func (c StartAppointment) apply(x *execution) error {
 		return err
 	}
 	started.Phase, started.Roster = PhaseSign, current
-	started.Appointment = &Appointment{Certificate: c.Certificate, DER: c.DER, Sole: c.Sole}
-	detail := fmt.Sprintf("administrator=%s key=sha256:%s", c.Certificate.Name, c.Certificate.Key)
-	if c.Sole {
-		detail += " sole=true"
-	}
+	started.Appointment = proposed
 	started.begin(x, detail)
 	return nil
 }
 
-// SignAppointment adds a custodian's signature over AppointmentMessage.
+// proposed checks what custodians are to sign, and returns it with the detail of the ceremony's first event.
+func (c StartAppointment) proposed(x *execution) (*Appointment, string, error) {
+	if len(c.Approvers) > 0 {
+		if c.Sole || c.Certificate.Role != "" || len(c.DER) > 0 {
+			return nil, "", invalid("a ceremony appoints either an administrator or approvers: hold one after the other")
+		}
+		approvers, detail, err := x.checkReappointments(c.Approvers)
+		return &Appointment{Approvers: approvers}, detail, err
+	}
+	if c.Certificate.Role != RoleAdministrator {
+		return nil, "", invalid("custodians appoint only administrators; administrators issue all other certificates")
+	}
+	if err := c.Certificate.check(x, c.Certificate.appointedAt(x.state.now)); err != nil {
+		return nil, "", err
+	}
+	if err := validSize("the certificate", c.DER, 1, maxCertificate); err != nil {
+		return nil, "", err
+	}
+	detail := fmt.Sprintf("administrator=%s key=sha256:%s", c.Certificate.Name, c.Certificate.Key)
+	if c.Sole {
+		detail += " sole=true"
+	}
+	return &Appointment{Certificate: c.Certificate, DER: c.DER, Sole: c.Sole}, detail, nil
+}
+
+// SignAppointment adds a custodian's signature over Appointment.Message.
 type SignAppointment struct {
 	Ceremony  CeremonyID    `cbor:"1,keyasint,omitempty"`
 	Custodian CustodianName `cbor:"2,keyasint,omitempty"`
@@ -93,6 +133,11 @@ func (c SignAppointment) apply(x *execution) error {
 			return refuse(CodeCeremony, "the certificate issued to %s has since been revoked: "+
 				"the new administrator must create another request (conclave client-cert request)", done.Appointment.Certificate.Name)
 		}
+		for _, r := range done.Appointment.Approvers {
+			if made, known := x.state.Certificate(r.Certificate.Credential); !known || made.RevokedAt != 0 {
+				return refuse(CodeCeremony, "the certificate issued to %s is no longer valid; %s", r.Certificate.Name, seeApproversExpired)
+			}
+		}
 		x.result.Ceremony = done.ID // who comes late, or lost the answer, reads the certificate
 		return nil
 	}
@@ -100,7 +145,7 @@ func (c SignAppointment) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	message := AppointmentMessage(RosterHash(open.Roster), open.StartedIndex, open.Appointment.Certificate, open.Appointment.Sole)
+	message := open.Appointment.Message(RosterHash(open.Roster), open.StartedIndex)
 	if err := checkSignature(open.Roster, c.Custodian, message, c.Signature); err != nil {
 		return err
 	}
@@ -110,11 +155,19 @@ func (c SignAppointment) apply(x *execution) error {
 		return nil
 	}
 	next := *open.Appointment
+	if len(next.Approvers) > 0 { // the rule may have regained its quorum, or an approver may have been revoked
+		if _, _, err := x.checkReappointments(next.Approvers); err != nil {
+			return err
+		}
+	}
 	next.Signatures = append(slices.Clip(signed), RosterSignature{Custodian: c.Custodian, Signature: c.Signature})
 	enough := len(next.Signatures) >= int(open.Roster.Threshold)
 	if enough {
-		if err := next.Certificate.recordable(x, next.Certificate.appointedAt(x.state.now)); err != nil { // time has passed since it was proposed
-			return err
+		// Time has passed since it was proposed. One free slot is enough for all approvers: the table's limit need not be exact.
+		for _, made := range next.Certificates() {
+			if err := made.recordable(x, made.appointedAt(x.state.now)); err != nil {
+				return err
+			}
 		}
 		if next.Sole {
 			if err := x.roomForBarrier(); err != nil {
@@ -133,7 +186,9 @@ func (c SignAppointment) apply(x *execution) error {
 			x.restrict(next.Certificate.subject())
 			x.dismissAdministrators("custodians made " + next.Certificate.Name + " the only administrator")
 		}
-		next.Certificate.record(x)
+		for _, made := range next.Certificates() {
+			made.recordWithOrigin(x, made.Origin)
+		}
 	}
 	return nil
 }

@@ -100,10 +100,14 @@ func approvalOf(all []Approval, operation string) Approval {
 }
 
 // Approvals answers what needs whose approval, and which requests there are.
-type Approvals struct{ state *State }
+type Approvals struct {
+	state *State
+	// assumed, unless it is nil, replaces the origins that are valid now. It answers who could approve at another time.
+	assumed map[string]bool
+}
 
 // Approvals of the cluster.
-func (s *State) Approvals() Approvals { return Approvals{s} }
+func (s *State) Approvals() Approvals { return Approvals{state: s} }
 
 // Rule is what the cluster demands for an operation; a quorum of 0: nothing.
 func (as Approvals) Rule(operation string) Approval {
@@ -166,13 +170,21 @@ func (as Approvals) members(a Approval, instead *Group) (all []Member) {
 
 // validOrigins has the origin of every certificate that can approve now.
 func (as Approvals) validOrigins() map[string]bool {
+	if as.assumed != nil {
+		return as.assumed
+	}
 	valid := map[string]bool{}
 	for _, c := range as.state.certificates.Values() {
-		if c.Token == nil && c.valid(as.state.now) && !as.state.Compromises().Stolen(c.Key) {
+		if as.approves(c, as.state.now) {
 			valid[c.origin()] = true
 		}
 	}
 	return valid
+}
+
+// approves reports whether a certificate can sign approvals at a time.
+func (as Approvals) approves(c *Certificate, at Time) bool {
+	return c.Token == nil && c.valid(at) && !as.state.Compromises().Stolen(c.Key)
 }
 
 // living are the people who could approve by a rule now, each once.

@@ -25,13 +25,8 @@ func (c CreateToken) checkAWS() error {
 	return validSize("the encrypted secret", c.Sealed, 1, maxSealedCredential)
 }
 
-// CountEndingAWSCredentials counts the AWS credentials that nobody has revoked, and that expire within a period before or after now.
+// AWSEnding reports whether it is an AWS credential that nobody has revoked, and that expires within a period before or after now.
 // A successor does not help, because nobody here can know whether Amazon has been given it.
-func (s Schedule) CountEndingAWSCredentials(now Time, within time.Duration) (n int) {
-	for _, c := range s.state.certificates.Values() {
-		if c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().Sub(now).Abs() < within {
-			n++
-		}
-	}
-	return n
+func (c Certificate) AWSEnding(now Time, within time.Duration) bool {
+	return c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().Sub(now).Abs() < within
 }

@@ -61,7 +61,13 @@ func TestAWSCredentialsOutliveAStolenNodeAndWarnOfTheirEnd(t *testing.T) {
 		t.Errorf("the credential is %+v, and the token %+v", s.recorded(id), s.recorded(token))
 	}
 	ending := func(after time.Duration) int {
-		return s.m.State().Schedule().CountEndingAWSCredentials(s.clock.Add(after), month)
+		n := 0
+		for c := range s.m.State().Credentials() {
+			if c.AWSEnding(s.clock.Add(after), month) {
+				n++
+			}
+		}
+		return n
 	}
 	for after, want := range map[time.Duration]int{month - time.Hour: 0, month + time.Hour: 1, 2*month + time.Hour: 1, 4 * month: 0} {
 		if got := ending(after); got != want {

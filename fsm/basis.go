@@ -46,6 +46,8 @@ func (x *execution) premises(needs []Approval, steady bool) premises {
 		for i := range k.Versions { // and these when the master is rotated
 			v := &k.Versions[i]
 			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
+			v.NotBefore = 0
+			v.WrittenAt = 0 // a caller must not be able to outdate a request
 		}
 		unrelated := func(l Lockdown) bool { return !x.state.cluster.locks(l.Selector, on.Key) }
 		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), unrelated))

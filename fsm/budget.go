@@ -181,8 +181,11 @@ type UsedVersion struct {
 	// Operations is how many uses since the last report count for the key's rotation; 0 where nothing counts them, or where blocks do. An entry that is
 	// repeated counts twice: the rotation comes a little earlier.
 	Operations uint64 `cbor:"4,keyasint,omitempty"`
-	// Asked: a caller with the right asked for this very version, and was refused because it is scheduled for destruction.
+	// Asked: a caller with the right asked for this very version, and was refused because of its state. Below
+	// FinishedLevel, nodes report that only while it is scheduled for destruction.
 	Asked bool `cbor:"5,keyasint,omitempty" level:"4"`
+	// WroteAt is when the version last protected data although it was not the primary one; 0: not since the last report.
+	WroteAt Time `cbor:"6,keyasint,omitempty" level:"5"`
 }
 
 // counts: a number is given only where it may be, and is one.

@@ -196,9 +196,17 @@ func (c Certificate) origin() string { return cmp.Or(c.Origin, c.Serial) }
 // than an entry should.
 func (x *execution) forgetCertificates() bool {
 	before := x.state.certificates.Len()
+	var approvers map[string]*Certificate
+	if x.state.FeatureLevel() >= reappointmentLevel {
+		approvers = x.state.Approvals().records().latest
+	}
 	for _, c := range x.state.certificates.Values() {
+		if last := approvers[c.origin()]; last != nil && last.Serial == c.Serial {
+			continue // it says whether custodians can reappoint its holder
+		}
 		if c.NotAfter.Before(x.state.now) || c.RevokedAt != 0 && c.Role != RoleAdministrator && x.state.Barriers().Done(c.RevokedAt) {
 			x.state.certificates.Delete(c.Serial)
+			x.state.credentialUses.Delete(c.Serial)
 		}
 	}
 	return x.state.certificates.Len() < before
@@ -233,11 +241,14 @@ func (c Certificate) check(x *execution, made Time) error {
 // ClientRoles are those of issued certificates.
 func ClientRoles() []Role { return []Role{RoleAdministrator, RoleAuditor, RoleUser} }
 
-func (c Certificate) record(x *execution) {
+func (c Certificate) record(x *execution) { c.recordWithOrigin(x, "") }
+
+// recordWithOrigin records a certificate as a renewal of origin. If origin is empty, it is a renewal only if its holder is the caller.
+func (c Certificate) recordWithOrigin(x *execution, origin string) {
 	id := ActorOf(x.state.cluster.ID, c.Role, c.Name)
 	c.IssuedAt, c.RevokedAt, c.Reason, c.By, c.With = x.index, 0, "", x.entry.Actor, x.entry.Credential.Serial
-	c.Origin, c.Addresses = "", nil
-	if before, known := x.state.Certificate(x.entry.Credential); known && c.By == id && c.Token == nil {
+	c.Origin, c.Addresses = origin, nil
+	if before, known := x.state.Certificate(x.entry.Credential); known && c.By == id && c.Token == nil && origin == "" {
 		c.By, c.Origin = before.By, before.origin()
 	}
 	x.state.certificates.Set(c.Serial, &c)

@@ -21,6 +21,7 @@ const (
 	ActionDestroy       Action = "key.destroy"
 	ActionCancelDestroy Action = "key.cancel-destroy"
 	ActionActivate      Action = "key.activate" // a pre-active version before its date, or without one
+	ActionReopen        Action = "key.reopen"   // decryption after a recipient period that no longer applies
 )
 
 // ChangeKey applies Action to one version, or to every version it fits (Version 0).
@@ -37,6 +38,8 @@ type ChangeKey struct {
 	RefuseSignatures bool `cbor:"8,keyasint,omitempty" level:"3"`
 	// OverrideInUse is for a destruction: it goes ahead in spite of Class.ProtectInUse. It needs a reason.
 	OverrideInUse bool `cbor:"9,keyasint,omitempty" level:"4"`
+	// IfFinished is for a deactivation or a destruction: it is refused unless the version is finished. See KeyVersion.DestroyIfFinished.
+	IfFinished bool `cbor:"10,keyasint,omitempty" level:"5"`
 }
 
 func (c ChangeKey) key() KeyName { return c.Name }
@@ -64,14 +67,27 @@ func (c ChangeKey) apply(x *execution) error {
 		}
 	}
 	fit, err := fitting(k, c)
-	if err = cmp.Or(err, c.checkObject(x, k), c.checkInUse(x, &k)); err != nil {
+	if err == nil && c.Action == ActionReopen {
+		fit, err = k.withinPeriod(x, fit)
+	}
+	if err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkInUse(x, &k)); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
+	if c.Action == ActionReopen {
+		c.reopen(x, k, fit)
+		return nil
+	}
 	c.logTaints(x, k, fit)
 	c.change(x, k, fit)
+	if c.Action == ActionCancelDestroy {
+		cancelled, _ := x.state.Key(k.Name)
+		for _, n := range fit {
+			cancelled.spare(x, n)
+		}
+	}
 	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
 		x.state.Barriers().widen(x.index)
 		k.endRequestsOfThief(x)
@@ -97,6 +113,7 @@ func (c ChangeKey) replayTransition(r *restore) Taken {
 	}
 	c.Taints = nil          // see replayCompromise
 	c.OverrideInUse = false // the destruction must be ordered again, and the backup may be of a lower feature level
+	c.IfFinished = false    // the sign-off may be lost
 	if c.Action == ActionSuspend {
 		r.cannot(c.supersedes(r.execution)...)
 	}
@@ -160,7 +177,7 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		}
 		protection := c.settleProtection(x, &k, &k.Versions[i])
 		if c.Action == ActionActivate && v.Version > k.Primary {
-			k.Primary = v.Version
+			k.makePrimary(x, v.Version)
 		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
@@ -272,7 +289,7 @@ func (c ChangeKey) check(x *execution, k Key) (ChangeKey, error) {
 
 func (c ChangeKey) checkReason(x *execution) (ChangeKey, error) {
 	switch c.Action {
-	case ActionSuspend, ActionDeactivate, ActionCompromise, ActionRevoke:
+	case ActionSuspend, ActionDeactivate, ActionCompromise, ActionRevoke, ActionReopen:
 		if strings.TrimSpace(c.Reason) == "" {
 			return c, invalid("%s needs a reason (--reason), which is recorded for auditors", c.Action.Verb())
 		}
@@ -426,6 +443,8 @@ func advice(action Action, from KeyState) string {
 		return "an active version cannot be destroyed, so deactivate it first (conclave key deactivate)"
 	case action == ActionActivate:
 		return "only a pre-active version can be activated"
+	case action == ActionReopen:
+		return "only a deactivated version whose recipient period has ended can be reopened"
 	case action == ActionResume:
 		return "only a suspended version can be resumed"
 	case action == ActionCancelDestroy:

@@ -168,9 +168,13 @@ func (x *execution) request() (*ChangeRequest, error) {
 		} else if seated {
 			living--
 		}
+		if convened && !x.deed.Has(Mends) && x.state.Approvals().awaitsReappointment(rule, x.entry.Actor) {
+			continue // the request needs the same approvals, and can wait for them
+		}
 		if !convened || !x.deed.Has(Mends) || living >= int(rule.Quorum) {
 			return nil, refuse(CodeConflict, "%s needs %s, and only %d besides you can approve: "+
-				"ask someone else to make the request, or add an approver (conclave group add)", rule.Operation, rule.Quota(), n)
+				"ask someone else to make the request, or add an approver (conclave group add); if approvers' certificates have "+
+				"expired or were revoked, %s", rule.Operation, rule.Quota(), n, seeApproversExpired)
 		}
 		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that
 	}
@@ -325,6 +329,11 @@ func (r *ChangeRequest) waiting(s *State) error {
 			continue
 		}
 		can := s.Approvals().Outstanding(r, rule)
+		if s.Approvals().awaitsReappointment(rule, r.By) {
+			missing = append(missing, fmt.Sprintf("%s and has %d (too many approvers' certificates have expired, so custodians must "+
+				"reappoint them first; %s)", rule.Quota(), len(have), seeApproversExpired))
+			continue
+		}
 		if len(can) > shown {
 			can = append(can[:shown], "…")
 		}

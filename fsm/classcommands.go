@@ -241,10 +241,14 @@ func (is Class) amountsTo(was Class) []Action {
 
 // hastens lists what happens to keys sooner than in another class: a period is a date for each of them.
 func (is Class) hastens(was Class) (all []Action) {
-	if longer(was.OriginatorPeriod, is.OriginatorPeriod) || longer(was.RecipientPeriod, is.RecipientPeriod) {
+	if longer(was.OriginatorPeriod, is.OriginatorPeriod) || longer(was.RecipientPeriod, is.RecipientPeriod) ||
+		longer(was.AutoDestroy, is.AutoDestroy) {
 		all = append(all, ActionDeactivate)
 	}
-	if longer(was.RotateEvery, is.RotateEvery) || longer(was.RotateUses, is.RotateUses) {
+	if longer(was.DataLifetime, is.DataLifetime) || longer(was.AutoDestroy, is.AutoDestroy) {
+		all = append(all, ActionDestroy)
+	}
+	if longer(was.RotateEvery, is.RotateEvery) || longer(was.RotateUses, is.RotateUses) || is.PublishBefore > was.PublishBefore {
 		all = append(all, ActionOf(RotateKey{}))
 	}
 	return all
@@ -280,8 +284,18 @@ func (is Class) noteLeaving(x *execution, was Class) {
 func (is Class) put(x *execution, was Class) {
 	grown := is.RotateEvery != 0 && was.RotateEvery == 0 || is.OriginatorPeriod != 0 && was.OriginatorPeriod == 0 ||
 		is.RecipientPeriod != 0 && was.RecipientPeriod == 0
+	automatic := max(is.PublishBefore, is.AutoDestroy, was.PublishBefore, was.AutoDestroy) != 0 ||
+		slices.ContainsFunc(x.state.Issuers().Renewing(), func(k *Key) bool { return k.Class == is.Name })
+	if automatic { // the index has these dates with their periods added
+		x.state.Classes().keys(is.Name, func(k *Key) bool {
+			for _, e := range k.duesIn(&was) {
+				x.state.schedule.Delete(e)
+			}
+			return true
+		})
+	}
 	x.state.classes.Set(is.Name, &is)
-	if grown {
+	if grown || automatic {
 		x.state.Classes().keys(is.Name, func(k *Key) bool { k.plan(x.state); return true })
 	}
 }
@@ -419,7 +433,7 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 			add(v.Version, "export", "it is "+kind.Noun+", which is handed out to clients")
 		}
 		if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() && k.Kind().ClassPeriods &&
-			(v.State == StateActive || v.State == StateSuspended) && !end.After(now) {
+			!k.RollsOver(&c) && (v.State == StateActive || v.State == StateSuspended) && !end.After(now) {
 			add(v.Version, "originator_period", "it ended at "+stamp(end)+
 				", and the version would be deactivated immediately and permanently: choose a longer period, or deactivate it first (conclave key "+
 				"deactivate)")
@@ -451,14 +465,15 @@ func (k Key) hasMaterial() bool {
 	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.State < StateDestroying })
 }
 
-// follows lists what the scheduler would do to a key under a class at once, at a time. The ends of recipient periods come
-// first, because they do the most harm. They are found by running the schedule, which has one only after the deactivation.
+// follows lists what the scheduler would do to a key under a class at once, and the destructions that the class would add or
+// bring forward. The ends of recipient periods come first, because they do the most harm.
+// They are found by running the schedule, which has one only after the deactivation.
 func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 	var all []ClassEffect
 	add := func(v Version, kind DueKind, at Time) {
 		why := kind.String() + " was due at " + stamp(at)
 		if kind == DueProcessingEnd && k.Processes() {
-			why += ", so what this version protects becomes permanently unreadable"
+			why += ", so DECRYPTION ENDS, and what this version protects becomes unreadable"
 		}
 		all = append(all, ClassEffect{Key: k.Name, Version: v, Control: kind.control(), Why: why})
 	}
@@ -467,12 +482,27 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 			add(l.Version, l.Kind, l.At)
 		}
 	}
+	planned := s.Schedule().appendDues(nil, k)
 	for _, e := range k.duesIn(&c) {
-		at := e.at.Add(c.period(e.kind))
-		if e.class == "" || e.kind == DueProcessingEnd || at.After(now) {
+		byClass := e.class != "" || e.kind == DueWithdraw || (e.kind == DueRotate && k.RollsOver(&c))
+		at := s.Schedule().step(k, &c, e.kind, e.version, e.in(&c)).Until
+		alreadyPlanned := func(p dueEntry) bool { return p.kind == e.kind && p.version == e.version && !p.at.After(e.at) }
+		if e.kind == DueRetire && !slices.ContainsFunc(planned, alreadyPlanned) {
+			why := "the class would schedule its destruction at " + stamp(max(at, e.at, now))
+			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: why})
+			continue
+		}
+		if !byClass || e.kind == DueProcessingEnd || at.IsZero() || at.After(now) {
 			continue
 		}
 		add(e.version, e.kind, at)
+	}
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		if f := s.Schedule().finishIn(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
+			why := "its data lifetime ended at " + stamp(f.At) + ", so it counts as finished, and can be destroyed"
+			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})
+		}
 	}
 	return all
 }

@@ -62,6 +62,12 @@ type Class struct {
 
 	// ProtectInUse is for how long after its last use a version is destroyed only with an override; zero: none is needed. See inuse.go.
 	ProtectInUse time.Duration `cbor:"24,keyasint,omitempty" level:"4"`
+	// DataLifetime states for how long data is needed after it was written; zero: for ever. See Schedule.Finish.
+	DataLifetime time.Duration `cbor:"25,keyasint,omitempty" level:"5"`
+	// PublishBefore makes RotateEvery apply to signing keys, whose next public key appears this long before it signs. See rollover.go.
+	PublishBefore time.Duration `cbor:"26,keyasint,omitempty" level:"5"`
+	// AutoDestroy is how long a version is finished before its destruction is scheduled; zero: it never is.
+	AutoDestroy time.Duration `cbor:"27,keyasint,omitempty" level:"5"`
 
 	CreatedAt Time   `cbor:"19,keyasint,omitempty"` // zero: built in
 	Revision  uint64 `cbor:"20,keyasint,omitempty"` // index of the last change; 0: built in

@@ -29,6 +29,10 @@ var controls = []control{
 	{"min_destroy_wait", func(c Class) string { return c.MinDestroyWait.String() }, func(is, was Class) bool { return is.MinDestroyWait < was.MinDestroyWait }},
 	{"protect_in_use", func(c Class) string { return c.ProtectInUse.String() },
 		func(is, was Class) bool { return is.ProtectInUse < was.ProtectInUse }},
+	{"data_lifetime", func(c Class) string { return c.DataLifetime.String() }, neverLower},
+	{"auto_destroy", func(c Class) string { return c.AutoDestroy.String() }, neverLower},
+	{"publish_before", func(c Class) string { return c.PublishBefore.String() },
+		func(is, was Class) bool { return is.PublishBefore < was.PublishBefore }},
 	{"approvals", func(c Class) string { return approvalsText(c.Approvals) }, lowerApprovals},
 	{"mfa", func(c Class) string { return fmt.Sprint(c.MFA) }, func(is, was Class) bool { return was.MFA && !is.MFA }},
 	{"lease", func(c Class) string { return string(c.Lease) }, func(is, was Class) bool { return leaseRank(is.Lease) < leaseRank(was.Lease) }},
@@ -38,6 +42,9 @@ var controls = []control{
 	{"decrypt_without_quorum", func(c Class) string { return c.DecryptWithoutQuorum.String() }, func(is, was Class) bool { return is.DecryptWithoutQuorum > was.DecryptWithoutQuorum }},
 	{"decrypt_without_quorum_for", func(c Class) string { return joined(c.DecryptWithoutQuorumFor) }, func(is, was Class) bool { return len(is.newlyNamed(was)) > 0 }},
 }
+
+// neverLower is the order of a control that keeps keys safer the longer it is. Class.hastens says what shortening it needs.
+func neverLower(_, _ Class) bool { return false }
 
 // Lowered lists the controls that are lower in is than in was.
 func Lowered(is, was Class) []string {
@@ -76,7 +83,8 @@ func (c Class) told(other Class) string {
 // Loosens reports whether a reason is enough to lower a control, where the cluster has no rule for lowering: a slip in one of these stops keys (a budget of ten uses
 // a year, a rotation each hour), so there is a quick way back. The others stop nobody, and guard against a single administrator.
 func Loosens(control string) bool {
-	return slices.Contains([]string{"originator_period", "recipient_period", "rotate_every", "rotate_uses", "certificate_life", "budget"}, control)
+	return slices.Contains([]string{"originator_period", "recipient_period", "rotate_every", "rotate_uses", "certificate_life",
+		"budget", "publish_before"}, control)
 }
 
 // newlyNamed lists who may decrypt without a quorum in is, and not in was.

@@ -71,7 +71,8 @@ func validPeriods(c Class) error {
 		what string
 		d    time.Duration
 	}{{"originator period", c.OriginatorPeriod}, {"recipient period", c.RecipientPeriod}, {"rotation period", c.RotateEvery},
-		{"certificate lifetime", c.CertificateLife}, {"protection of versions in use", c.ProtectInUse}} {
+		{"certificate lifetime", c.CertificateLife}, {"protection of versions in use", c.ProtectInUse},
+		{"data lifetime", c.DataLifetime}, {"time of publication", c.PublishBefore}, {"time before an automatic destruction", c.AutoDestroy}} {
 		if p.d != 0 && (p.d < MinPeriod || p.d > MaxPeriod || p.d%time.Millisecond != 0) {
 			return invalid("the %s is %s: it must be whole milliseconds between %s and 100 years, or 0 for none", p.what, p.d, MinPeriod)
 		}
@@ -80,6 +81,13 @@ func validPeriods(c Class) error {
 	case c.RecipientPeriod != 0 && (c.OriginatorPeriod == 0 || c.OriginatorPeriod > c.RecipientPeriod):
 		return invalid("the recipient period (%s) needs an originator period (%s) and cannot be shorter than it: both begin at activation",
 			c.RecipientPeriod, c.OriginatorPeriod)
+	case c.PublishBefore != 0 && c.RotateEvery <= c.PublishBefore:
+		return invalid("publishing a key %s before it signs needs a longer rotation period (--rotate-every)", c.PublishBefore)
+	case c.PublishBefore != 0 && c.OriginatorPeriod != 0 && c.OriginatorPeriod < c.RotateEvery:
+		return invalid("the originator period (%s) would end a key before its successor signs (%s): lengthen it, or rotate sooner",
+			c.OriginatorPeriod, c.RotateEvery)
+	case c.AutoDestroy != 0 && c.ProtectInUse == 0:
+		return invalid("automatic destruction needs the protection of versions in use: add --protect-in-use")
 	case c.MinDestroyWait < day || c.MinDestroyWait > MaxDestroyWait || c.MinDestroyWait%time.Millisecond != 0:
 		return invalid("the wait before a destruction is %s: it must be between 24h, so that someone can notice it, and %s",
 			c.MinDestroyWait, MaxDestroyWait)

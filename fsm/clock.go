@@ -1,5 +1,7 @@
 package fsm
 
+import "time"
+
 // KeptTime is what an administrator said that the time is, when the nodes' clocks had come apart from the time that the cluster had kept.
 type KeptTime struct {
 	Index uint64 `cbor:"1,keyasint,omitempty"` // at which he said it; 0: nobody ever did
@@ -20,14 +22,37 @@ func (c ConfirmClock) apply(x *execution) error {
 		return err
 	}
 	x.state.cluster.Kept = KeptTime{Index: x.index, Time: x.entry.Time}
+	x.restartPeriods()
 	x.emit(Event{Subject: clusterSubject, SubjectID: x.state.cluster.ID, Reason: c.Reason, Detail: "clock=" + stamp(x.entry.Time)})
 	return nil
 }
 
-// KeepTime has the log tell the time while nothing else happens: its stamp is all that it changes.
-type KeepTime struct{}
+// KeepTime has the log tell the time while nothing else happens.
+type KeepTime struct {
+	// OutageEnded is the end of a Silence in which no node may have answered, so that no public key could be fetched.
+	OutageEnded Time `cbor:"1,keyasint,omitempty" level:"5"`
+}
 
-func (KeepTime) apply(*execution) error { return nil }
+func (c KeepTime) apply(x *execution) error {
+	if !c.OutageEnded.IsZero() {
+		x.republish(min(c.OutageEnded, x.state.now), x.state.Schedule().Publishing())
+	}
+	return nil
+}
+
+// LongSilence is more than a cluster with a leader lets pass without an entry.
+const LongSilence = 2 * time.Hour
+
+// Silence is a time of more than LongSilence without a log entry.
+type Silence struct{ From, Until Time }
+
+// LastSilence returns the latest one up to the given time. Snapshots lack it, so Apply must never read it.
+func (s *State) LastSilence(now Time) Silence {
+	if !s.now.IsZero() && now.After(s.now.Add(LongSilence)) {
+		return Silence{s.now, now}
+	}
+	return s.silence
+}
 
 // Dated reports whether a command plans a date in the life of a key. Whoever stamps it must have a good clock.
 func Dated(c Command) bool {

@@ -48,3 +48,6 @@ func (s Schedule) CountExpiring(now Time) int {
 	}
 	return len(expiring)
 }
+
+// CountIdentities is how many of MaxIdentities are taken.
+func (s *State) CountIdentities() int { return s.identities.Len() }

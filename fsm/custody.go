@@ -61,7 +61,7 @@ const (
 	PurposeUnseal  Purpose = "unseal"
 	PurposeRoster  Purpose = "roster" // a new roster version with the same custodians and other nodes
 
-	PurposeAppointment Purpose = "appointment"       // a new administrator
+	PurposeAppointment Purpose = "appointment"       // a new administrator, or approvers whose certificates have expired
 	PurposeCustodians  Purpose = "change-custodians" // new shares of the same master
 	PurposeRotation    Purpose = "rotate-master"     // shares of a new master
 )

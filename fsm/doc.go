@@ -23,7 +23,8 @@
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
-//	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone
+//	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
+//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit
 //	classes                classes, classcommands, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
@@ -34,12 +35,13 @@
 //	                       walletmultisig, walletwarnings, walletrefusal, walletvalidity
 //	misuse                 misuse, misuselimits, decoy
 //	identities             identity, names, foreignname, normalise, certificates, bind, token, foreign, session, factor, securitykey,
-//	                       bindbyname
+//	                       bindbyname, credentialuse
 //	grants and approvals   grants, grantchange, groups, hours, review, approvals, changerequest, basis, terms, walletterms, requestnotes,
-//	                       requestreason
+//	                       requestreason, quorumend
 //	passkeys               passkey, passkeyapproval
 //	nodes                  nodes, capability, serving, authority, restart, view, leaselength
-//	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master, postquantum
+//	custodians             custody, custodians, independence, roster, ceremony, genesis, unseal, appointment, master, postquantum,
+//	                       reappointment
 //	restore and migration  epoch, held, again, taint, migration, addedaccess, eventdetail, replay, unaccounted, urgency
 //
 // Where a change goes

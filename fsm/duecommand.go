@@ -10,13 +10,16 @@ import (
 type ExecuteDue struct {
 	Due      `cbor:"1,keyasint,omitzero"`
 	Material Material `cbor:"2,keyasint,omitzero"` // of a rotation
+	Renewed  *Renewed `cbor:"3,keyasint,omitempty" level:"5"`
 }
 
 // grows: a rotation by age can wait; one that is due by the number of uses keeps a key safe.
-func (c ExecuteDue) grows(*State) bool { return c.Kind == DueRotate }
+func (c ExecuteDue) grows(*State) bool { return c.Kind == DueRotate || c.Kind == DueRenew }
 
 // restricts: the end of a period takes a right away. Carrying out a destruction does not, because the order to destroy already did.
-func (c ExecuteDue) restricts() bool { return c.Kind == DueDeactivate || c.Kind == DueProcessingEnd }
+func (c ExecuteDue) restricts() bool {
+	return c.Kind == DueDeactivate || c.Kind == DueProcessingEnd || c.Kind == DueRetire
+}
 
 // apply refuses whatever is not due in exactly this form by this log's clock.
 func (c ExecuteDue) apply(x *execution) error {
@@ -33,9 +36,12 @@ func (c ExecuteDue) apply(x *execution) error {
 		return c.Due.expireCeremony(x)
 	case DueRotate, DueUses, DueActivate, DueDeactivate, DueProcessingEnd, DueDestroy:
 		return c.changeKey(x)
-	default:
-		return invalid("%d is not a kind of scheduled action", c.Kind)
+	case DueWithdraw, DueRetire, DueRenew:
+		if x.state.FeatureLevel() >= FinishedLevel {
+			return c.changeKey(x)
+		}
 	}
+	return invalid("%d is not a kind of scheduled action", c.Kind)
 }
 
 // replay ends the period, whatever is planned here.
@@ -46,6 +52,8 @@ func (c ExecuteDue) replay(r *restore) Taken {
 	}
 	c.Revision = k.Revision
 	switch v, has := k.Version(c.Version); {
+	case c.Kind == DueRetire:
+		r.note("the version is kept, because a restore starts the period of auto_destroy again")
 	case !has && c.Kind == DueDeactivate && k.PrimaryVersion().State == StateActive:
 		// A version that is lost has ended. This update fails, which holds the key.
 		return r.repeat(keySubject(k.Name), UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: new(r.state.now)})
@@ -71,6 +79,14 @@ func (c ExecuteDue) changeKey(x *execution) error {
 		return notDue(c.Due)
 	case c.Kind == DueDestroy && k.holdIfInUse(x, c.Version):
 		return nil
+	case c.postpone(x, k):
+		return nil
+	case c.Kind == DueWithdraw:
+		return k.withdraw(x, c.Version)
+	case c.Kind == DueRetire:
+		return k.retire(x, c.Version)
+	case c.Kind == DueRenew:
+		return c.renew(x, k)
 	case c.Kind == DueRotate:
 		return c.rotate(x, k, "due_at="+stamp(c.At))
 	case c.Kind == DueUses:
@@ -90,7 +106,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 		x.state.cluster.ErasedAt = x.index
 	}
 	if c.Kind == DueActivate && c.Version > k.Primary {
-		k.Primary = c.Version
+		k.makePrimary(x, c.Version)
 	}
 	k.Revision = x.index
 	x.state.setKey(k)
@@ -131,6 +147,10 @@ func (c ExecuteDue) rotate(x *execution, k Key, detail string) error {
 	if err := k.checkRotation(x, c.Material, origin{public: k.PublicOnly}); err != nil {
 		return err
 	}
+	if class := x.state.Classes().Record(k.Class); k.RollsOver(class) {
+		k.publishSuccessor(x, c.Material, class.PublishBefore, detail)
+		return nil
+	}
 	k.addVersion(x, c.Material, 0, "key.rotate", origin{}, detail)
 	return nil
 }
@@ -142,6 +162,7 @@ func (v KeyVersion) afterDate(kind DueKind, index uint64, now Time) KeyVersion {
 	switch kind {
 	case DueActivate:
 		v.State, v.ActivatedAt = StateActive, now
+		v.PublishFor = 0
 		v.Dates = v.Dates.without(func(d *Dates) { d.ActivateAt = 0 })
 	case DueDeactivate:
 		v.State, v.Reason = StateDeactivated, periodEnded

@@ -13,6 +13,11 @@ const periodEnded = "end of the period"
 // deactivationMarkLevel introduced KeyVersion.DeactivatedByCommand.
 const deactivationMarkLevel = 4
 
+// DeactivatedByDate reports whether a date, and not a command, ended a deactivated version.
+func (v KeyVersion) DeactivatedByDate() bool {
+	return !v.DeactivatedByCommand && v.Reason == periodEnded
+}
+
 // Loss is a date on which a key version loses a use.
 type Loss struct {
 	Key     KeyName
@@ -76,11 +81,9 @@ func (s Schedule) comingLosses(k *Key, class *Class) (all []Loss) {
 func (k *Key) nextDates(class *Class) (next []dueEntry) {
 	var room [4]dueEntry
 	for _, e := range k.appendDuesIn(room[:0], class) {
-		if e.class != "" {
-			e.at = e.at.Add(class.period(e.kind))
-		}
+		e.at = e.in(class)
 		switch last := len(next) - 1; {
-		case e.kind == DueRotate || e.kind == awaitsReceipts:
+		case e.kind == DueRotate || e.kind == awaitsReceipts || e.kind == DueWithdraw || e.kind == DueRetire || e.kind == DueRenew:
 		case last < 0 || next[last].version != e.version:
 			next = append(next, e)
 		case e.at.Before(next[last].at):
@@ -97,6 +100,12 @@ func (s Schedule) endsKey(k *Key, version Version, at Time) bool {
 		return false
 	case v.Dates != nil && v.Dates.DeactivateAt == at && (version > k.Primary || !k.successorWaits()):
 		return true // a rotation passes this date on to the new version
+	}
+	if s.AwaitsRotation(Due{Kind: DueDeactivate, Subject: string(k.Name), Version: version, At: at}) {
+		return false
+	}
+	if version > k.Primary && k.getsSuccessors(s.state.Classes().Record(k.Class)) {
+		return false
 	}
 	next := s.Calendar(k).NextRotation
 	return next.IsZero() || next.After(at)
@@ -118,7 +127,7 @@ func (k *Key) pastLosses(class *Class) (all []Loss) {
 		if v.processingEnded() { // that has overwritten ChangedAt, so the time of the deactivation is inferred
 			deactivated = v.Dates.ProcessingEndedAt.Add(min(0, class.OriginatorPeriod-class.RecipientPeriod))
 		}
-		if !v.DeactivatedByCommand && v.Reason == periodEnded {
+		if v.DeactivatedByDate() {
 			add(DueDeactivate, deactivated)
 		}
 		if v.processingEnded() {
@@ -147,4 +156,42 @@ func (k *Key) Processes() bool {
 	a, kind := k.Algorithm, k.Kind()
 	opens := Renews(a) || strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-")
 	return opens && kind.Allows(OpDecrypt) || kind.Allows(OpTangRecover) || kind.HandedOut()
+}
+
+// Lapsed reports whether a past loss goes on refusing callers: a date has stopped the whole key, or a version's processing.
+func (l Loss) Lapsed(k *Key) bool {
+	stopsKey := l.Kind == DueDeactivate && l.Version == k.Primary && (k.Object == nil || k.Object.ReplacedBy == "")
+	return l.Done && (stopsKey || l.Kind == DueProcessingEnd)
+}
+
+// ledgerStart is ample for the first entry about uses, which a new cluster writes after its first key.
+const ledgerStart = time.Hour
+
+// NeverUsed reports whether the state shows that nobody has used a version, or asked for it.
+func (s Schedule) NeverUsed(k *Key, v KeyVersion) bool {
+	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
+	if !use.LastUsed.IsZero() || !use.LastAsked.IsZero() {
+		return false
+	}
+	if v.State == StatePreActive {
+		v.State = StateActive
+	}
+	recorded := !s.state.ledger.Since.After(v.CreatedAt.Add(ledgerStart)) && !s.state.cluster.Unaccounted.After(v.CreatedAt)
+	return recorded && k.Issues == "" && k.ShowsWrites(&v)
+}
+
+// FinishedBy reports whether a version is expected to be finished at a time, and nobody has called it since it was. The primary
+// version's data lifetime will count from its next rotation.
+func (s Schedule) FinishedBy(k *Key, v *KeyVersion, at Time) bool {
+	f := s.Finish(k, v)
+	class := s.state.Classes().Record(k.Class)
+	if v.Version == k.Primary && class != nil && class.DataLifetime != 0 && k.ShowsWrites(v) {
+		if next := s.Calendar(k).NextRotation; !next.IsZero() {
+			f = Finish{ByDataLifetime, next.Add(class.DataLifetime)}
+		}
+	}
+	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
+	// A use withdraws a sign-off, and an issuer's version signs CRLs. A read leaves a data lifetime as it is.
+	contradicted := f.By == ByDataLifetime && max(use.LastUsed, use.LastAsked).After(f.At)
+	return (f.Reached(at) && !contradicted) || v.SignedOff()
 }

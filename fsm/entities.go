@@ -227,6 +227,9 @@ type Identity struct {
 	Groups []string `cbor:"4,keyasint,omitempty"` // as his provider said at his last login: for questions about him, never for a right
 	Called string   `cbor:"5,keyasint,omitempty"` // what his provider called him then: a denial of that name is his, too
 	Denied []Denial `cbor:"6,keyasint,omitempty"` // of an authority or a provider that was removed, for its return
+
+	// GroupsUnknown is Session.GroupsUnknown of the last login. Like Groups, it answers questions and decides no call.
+	GroupsUnknown bool `cbor:"300,keyasint,omitempty" level:"5"`
 }
 
 // KeyState per version, NIST SP 800-57 Part 1 Rev. 5 §7.
@@ -283,6 +286,8 @@ type Key struct {
 	Tang   *Tang  `cbor:"90,keyasint,omitempty" level:"2"` // nil: it is no Tang key
 
 	Copies []Copy `cbor:"120,keyasint,omitempty" level:"3"` // where versions were exported to, the latest last
+
+	Renewal *Renewal `cbor:"121,keyasint,omitempty" level:"5"` // nil, unless the key is a CA that renews itself
 }
 
 // Label is a name and value that users attach to a key.
@@ -333,6 +338,20 @@ type KeyVersion struct {
 	InUseOverridden bool `cbor:"27,keyasint,omitempty" level:"4"`
 	// DeactivatedByCommand reports that a command deactivated the version, and not a date. Before level 4, only Reason suggests which.
 	DeactivatedByCommand bool `cbor:"28,keyasint,omitempty" level:"4"`
+	// SignOff is nil if the version was never signed off.
+	SignOff *SignOffRecord `cbor:"29,keyasint,omitempty" level:"5"`
+	// WrittenAt is when the version last protected data, or was the primary one, after the next version's activation.
+	WrittenAt Time `cbor:"30,keyasint,omitempty" level:"5"`
+	// DestroyIfFinished reports that the destruction is held as soon as the version is no longer finished.
+	DestroyIfFinished bool `cbor:"31,keyasint,omitempty" level:"5"`
+	// Spared reports that a destruction of the version was cancelled, so that only a later sign-off finishes it.
+	Spared bool `cbor:"32,keyasint,omitempty" level:"5"`
+	// PublishFor is how long relying parties must be able to fetch a pre-active version before it is activated.
+	PublishFor time.Duration `cbor:"33,keyasint,omitempty" level:"5"`
+	// IssuedUntil is when the last token or certificate of an issuer's withdrawn version expires.
+	IssuedUntil Time `cbor:"34,keyasint,omitempty" level:"5"`
+	// NotBefore is the time to which the schedule has postponed the version's next automatic step.
+	NotBefore Time `cbor:"35,keyasint,omitempty" level:"5"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

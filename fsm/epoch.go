@@ -91,9 +91,11 @@ func (c BeginEpoch) apply(x *execution) error {
 		return nil
 	}
 	c.destroyNothing(x)
+	x.restartPeriods()
 	if !c.Complete { // else what an earlier epoch held stays held: custodians speak of the last one
 		x.state.cluster.Hold = &Hold{Index: x.index, Since: x.state.now}
 		x.dismissAdministrators(newEpoch)
+		x.withdrawAllSignOffs()
 	}
 	if !c.Complete || c.Newcomer != nil {
 		c.endNothing(x)
@@ -271,6 +273,9 @@ func (k *Key) awaitOrder(x *execution) {
 	for i := range next.Versions {
 		v := &next.Versions[i]
 		if v.State != StateDestroyScheduled || (v.DestroyAt.IsZero() && v.Held == nil) {
+			continue
+		}
+		if v.DestroyIfFinished && v.Held != nil { // without the hold, its class would schedule it again
 			continue
 		}
 		x.emit(Event{

@@ -47,6 +47,7 @@ func (x *execution) run() Result {
 	defer x.closeMinutes()
 	x.expire()
 	watch := x.watchGraces()
+	withheld := x.withheldSuccessors()
 	err := x.entry.Command.apply(x)
 	if errors.Is(err, errUnapproved) {
 		err = x.approved()
@@ -54,6 +55,8 @@ func (x *execution) run() Result {
 	if err != nil {
 		return refused(err, x.index)
 	}
+	x.republish(x.state.now, withheld)
+	x.followRenewals()
 	if audit != nil {
 		audit(x)
 	}

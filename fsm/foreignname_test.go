@@ -97,7 +97,34 @@ func TestUnknownGroupsAreRefusedWhileADenyNamesOne(t *testing.T) {
 	s.must(denyOf("@sso/interns"))
 	s.expect(fsm.CodeDenied, unknown("b"))
 	if !s.m.State().Access().DeniesGroupOf("sso") {
-		t.Error("the open session is not refused")
+		t.Error("the deny does not reach the open session")
+	}
+}
+
+func TestUnknownGroupsAreAdmittedAndRememberedFromLevel5(t *testing.T) {
+	for level, want := range map[uint32]fsm.Code{4: fsm.CodeDenied, 5: fsm.CodeOK} {
+		s := newStage(t)
+		first := s.init(true)
+		first.FeatureLevel = level
+		s.must(first)
+		s.genesis(1, "alice")
+		s.must(provider("sso"))
+		login := func(secret string, unknown bool, want fsm.Code) (remembered bool) {
+			open := s.opening("1", "kim", secret)
+			open.Session.Groups = nil
+			open.Session.GroupsUnknown = unknown
+			s.expect(want, open)
+			state := s.m.State()
+			return state.Access().Identity(fsm.Who("sso/kim").Actor(state.ClusterID())).GroupsUnknown
+		}
+		if got := login("a", true, fsm.CodeOK); got != (level == 5) {
+			t.Errorf("level %d: the identity has GroupsUnknown = %t", level, got)
+		}
+		s.must(denyOf("@sso/interns"))
+		login("b", true, want)
+		if login("c", false, fsm.CodeOK) {
+			t.Errorf("level %d: the mark outlasts a login with the claim", level)
+		}
 	}
 }
 

@@ -23,6 +23,9 @@ func (c ChangeGrants) concerns(s *State, r *Resource) {
 		}
 	}
 	for _, g := range c.Add {
+		if g.givesSignOff() {
+			r.Also = []Action{ActionDestroy}
+		}
 		if r.Scopes = append(r.Scopes, g.Scope); g.Reach != "" {
 			r.Scopes = append(r.Scopes, g.Reach)
 		}
@@ -64,6 +67,13 @@ func (c ChangeGrants) apply(x *execution) error {
 	if err := x.demandIf(gives, approveGrant); err != nil {
 		return err
 	}
+	approved := make([][]Approval, len(c.Add))
+	for i, asked := range c.Add {
+		var err error
+		if approved[i], err = (&Grant{Rule: asked.Rule}).demandForSignOff(x); err != nil {
+			return err
+		}
+	}
 	if len(narrowing.Remove)+len(narrowing.Add) == 0 {
 		x.gives()
 	} else if err := x.restrictAll(); err != nil {
@@ -72,13 +82,14 @@ func (c ChangeGrants) apply(x *execution) error {
 	for _, r := range c.Remove {
 		x.state.Access().Grant(r.ID()).remove(x, c.Reason, "")
 	}
-	for _, asked := range c.Add {
+	for i, asked := range c.Add {
 		if lower := x.state.Access().Grant(asked.ID()); lower != nil {
 			lower.remove(x, c.Reason, " (it is made anew)")
 		}
 		g := Grant{
 			Rule: asked.Rule, Reach: asked.Reach, Owner: cmp.Or(asked.Owner, WhoOf(x.entry.Actor)), ReviewAfter: cmp.Or(asked.ReviewAfter, DefaultReviewAfter),
 			By: x.entry.Actor, With: x.entry.Credential.Serial, Index: x.index, At: x.state.now, Reason: c.Reason,
+			Approved: approved[i],
 		}
 		if x.alone { // a member's copy of his group's deny is as strong as that
 			g.By = cmp.Or(asked.By, g.By)

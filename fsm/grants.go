@@ -93,6 +93,9 @@ type Grant struct {
 
 	// Reach is of a deny: the widest scope around it that its maker governs; empty: its own. See Yields.
 	Reach Scope `cbor:"13,keyasint,omitempty"`
+
+	// Approved are the approvals to destroy that were given for a grant of ActionSignOff. The cluster sets them.
+	Approved []Approval `cbor:"14,keyasint,omitempty" level:"5"`
 }
 
 // ID names the rule in every cluster and epoch.
@@ -152,6 +155,9 @@ func (g *Grant) Covers(d *Deed, role Role) bool {
 	if role == RoleAdministrator && d.Has(Governs) || role.oversees() && !g.byAdministrator() {
 		return false
 	}
+	if d.Action == ReadKeyUses && g.Names(ReadUses.Deed()) { // it reads a part of the same logs
+		return true
+	}
 	if d.Action == OpExport { // it is every use at once
 		for use := range Deeds() {
 			if use.Has(Counted) && g.Names(use) {
@@ -164,6 +170,8 @@ func (g *Grant) Covers(d *Deed, role Role) bool {
 		return g.Names(d) || g.Names(OpIssue.Deed())
 	case SetTemplate: // he would copy the template that he is denied. Who is denied all of them can still write them for others
 		return g.Names(d) || g.Names(OpIssue.Deed()) && slices.ContainsFunc(g.Context, func(l Label) bool { return l.Name == TemplateContext })
+	case SignOff, WithdrawSignOff: // a class can destroy what is signed off
+		return g.Names(d) || g.Names(ActionDestroy.Deed())
 	case StartLockdown:
 		return g.Names(d) || g.Names(ActionSuspend.Deed())
 	case LiftLockdown:
@@ -189,7 +197,7 @@ func (g *Grant) Yields(d *Deed, to *Grant) bool {
 	_, ofClass := reach.Class()
 	_, toClass := to.Scope.Class()
 	above := !reach.Contains(to.Scope) && (to.Scope.Contains(reach) || toClass && !ofClass)
-	return above && !g.byAdministrator() && RoleOfficer.Has(d)
+	return above && !g.byAdministrator() && (RoleOfficer.Has(d) || d.Has(ByName))
 }
 
 // denied finds a deny that an administrator has made, and nobody else gets round; nil if there is none, or if an administrator asks.
@@ -312,7 +320,7 @@ type accessIndex struct {
 	denies    map[Who]map[Scope][]*Grant
 	spellings map[string][]Who // foreign names that a deny reaches, by their folded form
 
-	groupDenied map[string]bool // by authority: a deny names one of its groups
+	groupDenies map[string]map[Scope][]*Grant // by authority: the denies that name one of its groups
 }
 
 // index is for published states: commands read the tables themselves.

@@ -174,8 +174,13 @@ func (c ChangeGroup) basis(s *State) any {
 
 // concerns: whoever changes a group changes every grant that names it.
 func (c ChangeGroup) concerns(s *State, r *Resource) {
+	signsOff := false
 	for _, g := range s.Access().naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) }) {
+		signsOff = signsOff || g.givesSignOff()
 		r.Scopes, r.Also = append(r.Scopes, cmp.Or(g.Reach, g.Scope)), []Action{ActionGrant}
+	}
+	if signsOff && len(c.Add) > 0 {
+		r.Also = append(r.Also, ActionDestroy)
 	}
 	slices.Sort(r.Scopes)
 	r.Scopes = slices.Compact(r.Scopes)
@@ -198,6 +203,13 @@ func (c ChangeGroup) apply(x *execution) error {
 	gives := slices.ContainsFunc(grants, func(g *Grant) bool { return g.Deny && len(c.Remove) > 0 || !g.Deny && len(c.Add) > 0 })
 	if err := x.demandIf(gives, approveGrant); err != nil {
 		return err
+	}
+	if len(c.Add) > 0 {
+		for _, g := range grants {
+			if _, err := g.demandForSignOff(x); err != nil {
+				return err
+			}
+		}
 	}
 	for _, rule := range x.state.Approvals().naming(c.Name) {
 		if len(c.Add) > 0 {

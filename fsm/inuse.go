@@ -17,10 +17,11 @@ type InUse string
 
 // The causes.
 const (
-	InUseAsked      InUse = "asked"      // a caller with the right asked for it while it was scheduled for destruction
+	InUseAsked      InUse = "asked"      // a caller with the right asked for it, and its state refused them
 	InUseUsed       InUse = "used"       // it was used within the class's period
 	InUseHandedOut  InUse = "handed-out" // its clients keep the secret, and may call only when they start
 	InUseUnrecorded InUse = "unrecorded" // uses within the class's period may have been lost
+	InUseUnfinished InUse = "unfinished" // its destruction depended on a statement that no longer holds
 )
 
 // HeldDestruction is a destruction that has lost its date because the version is in use.
@@ -45,6 +46,8 @@ func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (InUse, string) {
 	recent := func(t Time) bool { return !t.IsZero() && ordered.Before(t.Add(class.ProtectInUse)) }
 	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	switch since := s.recordedSince(class); {
+	case recent(use.LastAsked) && s.FeatureLevel() >= FinishedLevel:
+		return InUseAsked, "a caller with the right asked for it at " + stamp(use.LastAsked) + ", and was refused"
 	case recent(use.LastAsked):
 		return InUseAsked, "a caller asked for it at " + stamp(use.LastAsked) + ", while it was scheduled for destruction"
 	case recent(use.LastUsed):
@@ -89,12 +92,22 @@ func (s *State) DependsOnUses(c Command) *Key {
 		k       *Key
 		version Version
 	)
-	if order, is := c.(ChangeKey); is && order.Action == ActionDestroy && !order.OverrideInUse {
+	if signOff, is := c.(SignOff); is { // a use that came before it must not withdraw it
+		return s.KeyRecord(signOff.Name)
+	}
+	if order, is := c.(ChangeKey); is && order.IfFinished {
+		return s.KeyRecord(order.Name)
+	} else if is && order.Action == ActionDestroy && !order.OverrideInUse {
 		k, version = s.KeyRecord(order.Name), order.Version
-	} else if due, is := c.(ExecuteDue); is && due.Kind == DueDestroy {
+	} else if due, is := c.(ExecuteDue); is && (due.Kind == DueDestroy || due.Kind == DueRetire) {
+		if due.Kind == DueRetire {
+			return s.KeyRecord(KeyName(due.Subject))
+		}
 		k, version = s.KeyRecord(KeyName(due.Subject)), due.Version
 	}
-	protected := func(v KeyVersion) bool { return (version == 0 || version == v.Version) && s.Protects(k, &v) }
+	protected := func(v KeyVersion) bool {
+		return (version == 0 || version == v.Version) && (s.Protects(k, &v) || v.DestroyIfFinished)
+	}
 	if k == nil || !slices.ContainsFunc(k.Versions, protected) {
 		return nil
 	}
@@ -116,6 +129,12 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 
 // settleProtection updates the hold and the override of a version that the command has changed, and returns what its event adds.
 func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail string) {
+	if c.Action == ActionDestroy || c.Action == ActionCancelDestroy {
+		v.DestroyIfFinished = c.IfFinished
+	}
+	if c.IfFinished {
+		detail = " finished=" + string(x.state.Schedule().Finish(k, v).By)
+	}
 	switch {
 	case c.OverrideInUse:
 		detail = " override=in-use"
@@ -125,7 +144,7 @@ func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail
 		v.Held, v.InUseOverridden = nil, true
 	case c.Action == ActionDestroy || c.Action == ActionCancelDestroy:
 		v.Held, v.InUseOverridden = nil, false
-	case c.meaning() == ActionCompromise && v.Held != nil:
+	case c.meaning() == ActionCompromise && v.Held != nil && !v.DestroyIfFinished:
 		// The former date may have passed. A report needs no approval, so it must not destroy anything at once.
 		wait := max(v.Held.Wait, x.state.Classes().Record(k.Class).MinDestroyWait)
 		v.Held, v.DestroyAt = nil, x.state.now.Add(wait)
@@ -138,18 +157,24 @@ func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail
 // back from the order, because nobody could use the version afterwards. The event names no caller: see Misuse.
 func (k *Key) holdIfInUse(x *execution, version Version) bool {
 	v, _ := k.Version(version)
-	if v.DestroyAt.IsZero() {
+	cause, why := x.state.inUse(k, &v, v.ChangedAt)
+	askedSinceRestore := v.DestructionInterrupted() && cause == InUseAsked
+	if v.DestroyAt.IsZero() && !askedSinceRestore {
 		return false
 	}
-	cause, why := x.state.inUse(k, &v, v.ChangedAt)
+	if cause == "" && v.DestroyIfFinished && !x.state.Schedule().Finish(k, &v).Reached(x.state.now) {
+		cause = InUseUnfinished
+		why = "it is no longer finished"
+	}
 	if cause == "" {
 		return false
 	}
 	x.emit(Event{
 		Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: version,
-		Reason: "its destruction waits for an officer, because " + why, Detail: "destroy_at=" + stamp(v.DestroyAt) + " in_use=" + string(cause),
+		Reason: "its destruction waits for an officer, because " + why,
+		Detail: "destroy_at=" + stampOrNone(v.DestroyAt) + " in_use=" + string(cause),
 	})
-	v.Held, v.DestroyAt = &HeldDestruction{Cause: cause, Wait: v.DestroyAt.Sub(v.ChangedAt)}, 0
+	v.Held, v.DestroyAt = &HeldDestruction{Cause: cause, Wait: max(v.DestroyAt.Sub(v.ChangedAt), 0)}, 0
 	k.putVersion(x, v)
 	return true
 }

@@ -406,13 +406,9 @@ func (is Issuers) Unexpired() iter.Seq[*Issued] {
 	}
 }
 
-// CountDistrusted counts the authorities with an active key in whose chain a certificate is revoked, or a key compromised.
-func (is Issuers) CountDistrusted() (n int) {
-	for _, i := range is.All() {
-		c, has := is.Signing(i.Key)
-		if v, _ := is.state.KeyRecord(i.Key).Version(c.Version); has && v.State == StateActive && (is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil) {
-			n++
-		}
-	}
-	return n
+// Distrusted reports whether an authority has an active key, and a revoked or compromised certificate in its chain.
+func (is Issuers) Distrusted(key KeyName) bool {
+	c, has := is.Signing(key)
+	v, _ := is.state.KeyRecord(key).Version(c.Version)
+	return has && v.State == StateActive && (is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil)
 }

@@ -222,6 +222,11 @@ func (is Issuers) Signing(key KeyName) (Chain, bool) {
 	if c, has := i.Chain(k.Primary); has {
 		return c, true
 	}
+	for _, c := range slices.Backward(i.Chains) {
+		if v, _ := k.Version(c.Version); !v.publishedAhead() {
+			return c, true
+		}
+	}
 	return i.Chains[len(i.Chains)-1], true
 }
 
@@ -233,20 +238,19 @@ func (is Issuers) End(k *Key, c Chain) Time {
 	return earlier(is.state.Schedule().Calendar(k).Versions[c.Version-1].Originator, c.NotAfter)
 }
 
-// CountEnding counts the authorities with an active key that could not give a certificate its longest life at a time.
-func (is Issuers) CountEnding(at Time) (n int) {
-	for _, i := range is.All() {
-		var longest time.Duration
-		for _, t := range i.Templates {
-			longest = max(longest, t.MaxLife)
-		}
-		c, has := is.Signing(i.Key)
-		k := is.state.KeyRecord(i.Key)
-		if v, _ := k.Version(c.Version); has && v.State == StateActive && is.End(k, c).Before(at.Add(longest)) {
-			n++
-		}
+// Ending reports whether an authority with an active key could not give a certificate its longest life at a time.
+func (is Issuers) Ending(i *Issuer, at Time) bool {
+	var longest time.Duration
+	for _, t := range i.Templates {
+		longest = max(longest, t.MaxLife)
 	}
-	return n
+	c, has := is.Signing(i.Key)
+	k := is.state.KeyRecord(i.Key)
+	if k.Renewal != nil && k.end().IsZero() && is.End(k, c).After(is.state.now.Add(longest)) {
+		return false // a renewal that cannot happen has an alert of its own
+	}
+	v, _ := k.Version(c.Version)
+	return has && v.State == StateActive && is.End(k, c).Before(at.Add(longest))
 }
 
 func (is Issuers) ended(i *Issuer) bool {

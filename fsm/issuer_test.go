@@ -118,7 +118,7 @@ func TestTheCertificateOfAnIssuer(t *testing.T) {
 		s.turnsDown(fsm.SetIssuer{Key: "ca", Chain: new(changed(*s.chain(), change))}, fsm.CodeInvalid, says)
 	}
 
-	if is := s.m.State().Issuers(); is.CountEnding(s.clock.Add(970*aDay)) != 0 || is.CountEnding(s.clock.Add(971*aDay)) != 1 {
+	if is := s.m.State().Issuers(); countEnding(is, s.clock.Add(970*aDay)) != 0 || countEnding(is, s.clock.Add(971*aDay)) != 1 {
 		t.Error("it is not ending from the day on which its template's longest life does not fit")
 	}
 	signing := func(key fsm.KeyName) fsm.Version {
@@ -140,7 +140,7 @@ func TestAnAuthorityEndsWithItsKey(t *testing.T) {
 	s := cluster(t, true).withAuthority()
 	s.must(fsm.UpdateKey{Name: "ca", DeactivateAt: new(s.clock.Add(100 * aDay))})
 	s.must(fsm.RotateKey{Name: "ca", ID: fsm.KeyID(uuid("ca")), Version: 2, Material: material(1), ActivateAt: s.clock.Add(99 * aDay)})
-	if is := s.m.State().Issuers(); is.CountEnding(s.clock.Add(69*aDay)) != 0 || is.CountEnding(s.clock.Add(71*aDay)) != 1 {
+	if is := s.m.State().Issuers(); countEnding(is, s.clock.Add(69*aDay)) != 0 || countEnding(is, s.clock.Add(71*aDay)) != 1 {
 		t.Error("it is not ending from the day on which its template's longest life does not fit")
 	}
 }
@@ -439,4 +439,13 @@ func TestATemplatesKeyTypeIsAChange(t *testing.T) {
 	if _, events := s.apply(rsa); len(events) == 0 || !strings.HasSuffix(events[0].To, " key_type=rsa-2048") {
 		t.Errorf("the log says %v", events)
 	}
+}
+
+func countEnding(is fsm.Issuers, at fsm.Time) (n int) {
+	for _, i := range is.All() {
+		if is.Ending(i, at) {
+			n++
+		}
+	}
+	return n
 }

@@ -26,6 +26,12 @@ type KeyKind struct {
 	NotRotated string
 	// ClassPeriods: the originator and recipient periods of the key's class end its versions.
 	ClassPeriods bool
+	// DataLifetime: the data lifetime of the key's class finishes its versions.
+	DataLifetime bool
+	// PublishesAhead: relying parties can fetch a pre-active version's public key. See Key.RollsOver.
+	PublishesAhead bool
+	// AutoDestroy: the key's class can destroy its finished versions.
+	AutoDestroy bool
 
 	// Described: conclave export lists such keys.
 	Described bool
@@ -128,14 +134,14 @@ var keyKinds = [...]KeyKind{
 	{
 		Name: "ordinary", Noun: "an ordinary key",
 		Uses: ordinaryUses, Protocols: ProtocolVault | ProtocolAWS | ProtocolPKCS11,
-		Rotation: RotatesByTime, ClassPeriods: true,
+		Rotation: RotatesByTime, ClassPeriods: true, DataLifetime: true, PublishesAhead: true, AutoDestroy: true,
 		Described: true, Applied: true, Migrates: true,
 		Remedies: []Remedy{RemedyTrust, RemedyAlgorithm},
 	},
 	{
 		Name: "public", Noun: "an external public key", Marks: Marks{PublicOnly: true},
 		Uses: []Action{OpVerify, OpEncryptPublic, OpEncapsulate}, Protocols: ProtocolVault | ProtocolAWS,
-		Rotation: RotatesByHolder, NotRotated: "only its public half is here", ClassPeriods: true,
+		Rotation: RotatesByHolder, NotRotated: "only its public half is here", ClassPeriods: true, AutoDestroy: true,
 		Described: true, CreatedBy: "it is marked as imported, so it cannot be generated: run conclave key import first",
 		NoSuccessor: "the private half is somebody else's: ask them for a new public key",
 		Remedies:    []Remedy{RemedyTrust, {"replace", "conclave key rotate KEY --public-file FILE   # its holder's next public key"}},
@@ -144,14 +150,14 @@ var keyKinds = [...]KeyKind{
 	{
 		Name: "derived", Noun: "derived for each context", Marks: Marks{Derivation: DerivationHKDF},
 		Uses: derivedUses, Protocols: ProtocolVault,
-		Rotation: RotatesByTime, ClassPeriods: true,
+		Rotation: RotatesByTime, ClassPeriods: true, DataLifetime: true, AutoDestroy: true,
 		Described: true, Applied: true,
 		Remedies: derivedRemedies,
 	},
 	{
 		Name: "convergent", Noun: "convergent", Marks: Marks{Derivation: DerivationConvergent},
 		Uses: derivedUses, Protocols: ProtocolVault,
-		Rotation: RotatesByHand, ClassPeriods: true,
+		Rotation: RotatesByHand, ClassPeriods: true, DataLifetime: true, AutoDestroy: true,
 		NotRotated: "after a rotation, searches by ciphertext would miss every older value. Rotate it by hand, and rewrap the values",
 		Described:  true, Applied: true,
 		Remedies: derivedRemedies,
@@ -159,21 +165,21 @@ var keyKinds = [...]KeyKind{
 	{
 		Name: "x509-ca", Noun: "an X.509 CA", Marks: Marks{Issues: IssuesX509},
 		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
-		Rotation: RotatesByTime, ClassPeriods: true,
+		Rotation: RotatesByTime, ClassPeriods: true, AutoDestroy: true,
 		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
 		Remedies: []Remedy{RemedyCA},
 	},
 	{
 		Name: "ssh-ca", Noun: "an SSH CA", Marks: Marks{Issues: IssuesSSH},
 		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
-		Rotation: RotatesByTime, ClassPeriods: true,
+		Rotation: RotatesByTime, ClassPeriods: true, PublishesAhead: true, AutoDestroy: true,
 		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
 		Remedies: []Remedy{RemedyTrust, {"publish", "conclave ca ssh-trust KEY --dir DIR   # on every machine that trusts it"}},
 	},
 	{
 		Name: "jwt-issuer", Noun: "an issuer of JWTs", Marks: Marks{Issues: IssuesJWT},
 		Uses: issuerUses, Commands: issuerCommands, Protocols: ProtocolVault | ProtocolAWS,
-		Rotation: RotatesByTime, ClassPeriods: true,
+		Rotation: RotatesByTime, ClassPeriods: true, PublishesAhead: true, AutoDestroy: true,
 		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
 		Remedies: []Remedy{RemedyTrust, {"publish", "have every verifier fetch the JWKS again: conclave help jwt"}},
 	},

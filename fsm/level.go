@@ -11,7 +11,7 @@ import (
 // this one: cmd/e2e/releases lists them, and its README says how to open the next.
 // See levelneeds.go for how a command, a field or a rule is put behind a level.
 const (
-	FeatureLevel = 4
+	FeatureLevel = 5
 	oldestLevel  = 1
 )
 
@@ -53,6 +53,9 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 	x.state.cluster.FeatureLevel = c.Level
 	if c.Level == leaseLevel { // until now each leader granted by its own setting
 		x.state.cluster.Lease = LeaseLength{Shortened: x.index}
+	}
+	if c.Level == FinishedLevel {
+		x.state.ledger.WritesSince = x.state.now
 	}
 	x.emit(Event{
 		Subject: clusterSubject, SubjectID: x.state.cluster.ID, From: levelName(now), To: levelName(c.Level),

@@ -100,6 +100,7 @@ func (x *execution) settled() (Result, []Event) {
 // advance: the log's time never goes back, whatever a new leader's clock says.
 func (s *State) advance(t Time) {
 	if t.After(s.now) {
+		s.silence = s.LastSilence(t)
 		s.now = t
 	}
 }

@@ -232,6 +232,9 @@ func (c UpdateKey) apply(x *execution) error {
 		}
 	}
 	x.emit(e)
+	if k.VersionRecord(k.Primary).SignedOff() {
+		k.withdrawSignOff(x, k.Primary, WithdrawnPrimary, "it became the primary version")
+	}
 	return nil
 }
 
@@ -421,7 +424,7 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	told = append(told, dates...)
 	if c.Primary != 0 && c.Primary != k.Primary {
 		told = append(told, fmt.Sprintf("primary=%d before=%d", c.Primary, k.Primary))
-		k.Primary = c.Primary
+		k.makePrimary(x, c.Primary)
 		err = k.mayBePrimary(x)
 	}
 	return k, told, err

@@ -148,11 +148,18 @@ func (a Access) DeniesAlike(who Who, visit func(map[Scope][]*Grant)) {
 }
 
 // DeniesGroupOf reports whether a deny names one of a provider's groups. It reads the index, so Apply must not call it.
-func (a Access) DeniesGroupOf(provider string) bool { return a.index().groupDenied[provider] }
+func (a Access) DeniesGroupOf(provider string) bool { return len(a.GroupDenies(provider)) > 0 }
 
-// indexDenies fills the part of the index that DeniesAlike and DeniesGroupOf read.
+// GroupDenies returns the denies that name any of a provider's groups, by their scopes. Apply must not call it either.
+func (a Access) GroupDenies(provider string) map[Scope][]*Grant {
+	return a.index().groupDenies[provider]
+}
+
+// indexDenies fills the part of the index that DeniesAlike and GroupDenies read.
 func (i *accessIndex) indexDenies(a Access) {
-	i.denies, i.spellings, i.groupDenied = map[Who]map[Scope][]*Grant{}, map[string][]Who{}, map[string]bool{}
+	i.denies = map[Who]map[Scope][]*Grant{}
+	i.spellings = map[string][]Who{}
+	i.groupDenies = map[string]map[Scope][]*Grant{}
 	note := func(who Who) {
 		if lower := folded(who); who.Authority() != "" && !slices.Contains(i.spellings[lower], who) {
 			i.spellings[lower] = append(i.spellings[lower], who)
@@ -165,7 +172,11 @@ func (i *accessIndex) indexDenies(a Access) {
 		i.denies[g.Who][g.Scope] = append(i.denies[g.Who][g.Scope], g)
 		note(g.Who)
 		if g.Who.IsGroup() {
-			i.groupDenied[g.Who.Authority()] = true
+			of := g.Who.Authority()
+			if i.groupDenies[of] == nil {
+				i.groupDenies[of] = map[Scope][]*Grant{}
+			}
+			i.groupDenies[of][g.Scope] = append(i.groupDenies[of][g.Scope], g)
 		}
 	}
 	for _, group := range a.Groups() {

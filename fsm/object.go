@@ -169,8 +169,16 @@ func (s *State) objectStopped(k *Key) bool {
 }
 
 func (a attempt) ifDestroyedByClient(Permission) Permission {
-	return denyUse(CodeState, "a client has destroyed the object; an officer can bring it back: %s",
-		suggest.Command("conclave kmip restore %s", a.name))
+	what := "a client has destroyed the object"
+	if a.is(hiddenByOfficer) {
+		what = "an officer has hidden the object"
+	}
+	restore := suggest.Command("conclave kmip restore %s", a.name)
+	if a.state == StateDestroyScheduled {
+		return denyUse(CodeState, "%s, and it awaits destruction; an officer can bring it back: %s, then %s",
+			what, suggest.Command("conclave key cancel-destroy %s", a.name), restore)
+	}
+	return denyUse(CodeState, "%s; an officer can bring it back: %s", what, restore)
 }
 
 func (k Key) errObjectIsFixed() error {

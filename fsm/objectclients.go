@@ -75,31 +75,39 @@ func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 // ObjectClientsEnding lists the KMIP clients that have a certificate which ends by a time, and was neither renewed nor revoked, or
 // is still in use. Each issued certificate counts by itself, since replicas share a name. A client whose certificates have all expired
 // stays listed.
-func (s *State) ObjectClientsEnding(now, by Time) []Who {
+func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
+	for _, c := range s.ObjectCertificatesEnding(now, by) {
+		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
+	}
+	slices.Sort(ending)
+	return slices.Compact(ending)
+}
+
+// ObjectCertificatesEnding lists the certificates behind ObjectClientsEnding, in no order and some perhaps twice.
+func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
 	clients := s.objectClients()
 	type line struct {
 		who    Who
 		origin string
 	}
-	ends, latest := map[line]Time{}, map[Who]Time{}
+	lasts := map[line]*Certificate{}
+	latest := map[Who]Time{}
 	s.certificates.Scan(func(_ string, c *Certificate) bool {
 		if who := WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)); clients[who] && c.Token == nil && c.RevokedAt == 0 {
-			l := line{who, c.origin()}
-			ends[l], latest[who] = max(ends[l], c.NotAfter), max(latest[who], c.NotAfter)
+			if l := (line{who, c.origin()}); lasts[l] == nil || c.NotAfter.After(lasts[l].NotAfter) {
+				lasts[l] = c
+			}
+			latest[who] = max(latest[who], c.NotAfter)
 		}
 		return true
 	})
-	var ending []Who
-	for _, c := range s.CertificatesInUse(by) {
-		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
-	}
-	for l, end := range ends {
-		if replaced := end.Before(now) && !latest[l.who].Before(now); !end.After(by) && !replaced {
-			ending = append(ending, l.who)
+	ending := s.CertificatesInUse(by)
+	for l, c := range lasts {
+		if replaced := c.NotAfter.Before(now) && !latest[l.who].Before(now); !c.NotAfter.After(by) && !replaced {
+			ending = append(ending, c)
 		}
 	}
-	slices.Sort(ending)
-	return slices.Compact(ending)
+	return ending
 }
 
 // objectClients are those whose grants name a use of objects, or give one by a role on a path that has objects.

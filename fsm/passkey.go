@@ -82,8 +82,8 @@ func (ps Passkeys) RequestPage(id string) string {
 
 // standing returns a test of whether a member can hold a passkey now: their certificate is valid, or their provider is trusted and
 // they are not denied.
-func (ps Passkeys) standing() func(Member) bool {
-	valid, foreign := ps.state.Approvals().validOrigins(), ps.state.Foreign()
+func (as Approvals) standing() func(Member) bool {
+	valid, foreign := as.validOrigins(), as.state.Foreign()
 	return func(m Member) bool {
 		a := foreign.Authority(m.Who.Authority())
 		if a == nil {
@@ -98,7 +98,7 @@ func (ps Passkeys) standing() func(Member) bool {
 // A token does not say which certificate is its holder's, so it stands for the first one that a group names.
 func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []string) {
 	own, byCertificate := ps.state.Approvals().recorded(who, shown.Serial, shown.Key)
-	stands, name := ps.standing(), WhoOf(who)
+	stands, name := ps.state.Approvals().standing(), WhoOf(who)
 	for _, g := range ps.state.Access().Groups() {
 		for _, m := range g.Members {
 			if m.Who == name && (!byCertificate || m == own) && (groups == nil || m == holder) && stands(m) {

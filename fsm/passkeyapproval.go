@@ -38,7 +38,7 @@ func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	if a.Passkeys == 0 {
 		return nil
 	}
-	stands := as.state.Passkeys().standing()
+	stands := as.standing()
 	return slices.DeleteFunc(as.state.Passkeys().All(), func(p *Passkey) bool {
 		seated := slices.ContainsFunc(p.Groups, func(name string) bool {
 			return slices.Contains(a.Groups, name) && slices.Contains(as.members(Approval{Groups: []string{name}}, instead), p.Holder)

@@ -72,6 +72,7 @@ const (
 	belowStrictKinds               // see strictKindLevel
 	isObject                       // a KMIP client manages the key
 	destroyedByClient              // see DestroyObject
+	hiddenByOfficer                // destroyedByClient holds because of DestroyObject.Hide
 	signaturesRefused              // the use is a verification, and KeyVersion.SignaturesRefused is set
 	paused                         // the version is deactivated, and suspended with its key
 	waitsInSuspendedKey            // the version is pre-active, and the primary one is suspended
@@ -114,10 +115,14 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	a.note(notOfKind, !slices.Contains(a.kind.Uses, op))
 	a.note(isObject, k.Object != nil)
 	a.note(destroyedByClient, k.Object != nil && !k.Object.DestroyedAt.IsZero())
+	a.note(hiddenByOfficer, k.Object != nil && k.Object.Hidden)
 	a.note(signaturesRefused, v.SignaturesRefused && (op == OpVerify || op == OpVerifyMAC))
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)
+	if v.State == StatePreActive && op == OpSignStatus && v.publishedAhead() && k.Issues == IssuesX509 && !k.stopped() {
+		a.state = StateActive // verifiers need its CRL before its first certificate
+	}
 	return a
 }
 
@@ -291,6 +296,7 @@ func (a *attempt) permitProcessing(state KeyState) Permission {
 	case StateDeactivated:
 		if !a.processingEndedAt.IsZero() {
 			why := "deactivated, and the recipient period of its class ended at " + stamp(a.processingEndedAt)
+			why += " (if its class now allows more time, see conclave key reopen)"
 			return permitException(a.op, why, "", a.reason)
 		}
 		return allowUse()

@@ -48,7 +48,8 @@ func (e Event) outlivesNodes() bool {
 		return true
 	case verifyFactor: // the first code completes an enrolment
 		return e.To == "verified"
-	case "cluster.seal", "cluster.epoch", "cluster.gossip-key", "cluster.confirm-clock", "key.hold", "key.erased", "master.rewrap":
+	}
+	if e.Action.Deed().Has(ofEpoch) {
 		return false
 	}
 	return e.Action.Urgency() == Administrative && e.Action.On() != "node" && e.Action.On() != "ceremony"

@@ -101,6 +101,7 @@ func (c changer) keySettings() {
 		fsm.SetKeyClass{Name: "k", Class: oneOf(c, "mine", "standard", "low"), Reason: "r"},
 		fsm.SetBudget{Name: "k", Limit: fsm.UseLimit{Amount: operations(oneOf[uint64](c, 0, 5, 100)), Per: oneOf(c, 0, aDay)}},
 		fsm.StartLockdown{Selector: chosen, Reason: "r"}, fsm.LiftLockdown{Selector: chosen, Reason: "r"},
+		fsm.SignOff{Name: "k", Below: c.key("k").Primary}, fsm.WithdrawSignOff{Name: "k"},
 		fsm.SetDecoy{Name: "k", Decoy: c.maybe()})
 }
 

@@ -51,6 +51,10 @@ func factsOf(s *fsm.State) facts {
 	f.ofSettings(s)
 	for _, k := range s.Keys("", "", 0) {
 		f.ofKey(s, &k)
+		f.permits(k.Renewal != nil, k.Name, "renews itself")
+		for _, v := range k.Versions {
+			f.permits(v.SignedOff(), k.Name, "signed off", fmt.Sprint(v.Version))
+		}
 	}
 	for w := range s.Wallets().All("") {
 		for _, to := range []string{shop, cold, mallory, haven} {

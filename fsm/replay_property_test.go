@@ -61,6 +61,7 @@ func TestARestoreLoosensNothingSilently(t *testing.T) {
 	}
 	p := restoreProperty{t, seed.Rand(t), restoreTable(t), map[fsm.Action]bool{}, map[fsm.Action]bool{}}
 	p.checkExamples()
+	p.checkRareHistories()
 	for level := range uint32(fsm.FeatureLevel) {
 		start := populated(t, level+1)
 		for round := range 8 * len(subjectsOfChange) {

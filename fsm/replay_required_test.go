@@ -28,6 +28,9 @@ func (p restoreProperty) mustReplay(h timeline, f fact) bool {
 		return f.key == ""
 	case last.action == "key.due" && leadsTo("destroying"): // a destruction must be scheduled again
 		return false
+	case last.action == "authority.trust" && h[len(h)-2].state.Foreign().Authority(last.events[0].SubjectID) == nil:
+		// Trusting a CA again adds access. Its former denials return with it, and also count for other rules of the same CA.
+		return false
 	case last.action == "group.change" && leadsTo("member"):
 		// Adding a member again changes the certificate and passkeys with which they approve. Only denies are replayed.
 		return f.key != ""
@@ -88,6 +91,8 @@ func (p restoreProperty) checkExamples() {
 	} {
 		p.checkExample(*start, func(c changer) { c.do(command) })
 	}
+	p.checkExample(*signedOff(p.T).stage, func(c changer) { c.do(fsm.WithdrawSignOff{Name: "k"}) })
+	p.checkExample(*newRenewing(p.T).stage, func(c changer) { c.do(fsm.EndRenewal{Key: "k"}) })
 	p.checkExample(*start, func(c changer) { c.review(c.holder("b1"), fsm.CodeOK, true, grants[1:]...) })
 }
 
@@ -116,4 +121,26 @@ func (p restoreProperty) requireReplays() {
 			p.Errorf("no restriction by %s was replayed in full: fix its replay, or add it to checkExamples", d.Action)
 		}
 	}
+}
+
+// checkRareHistories has the commands whose preconditions a random history seldom meets.
+func (p restoreProperty) checkRareHistories() {
+	check := func(s *stage, commands ...fsm.Command) {
+		p.check(p.record(s, func() { changer{stage: s}.do(commands...) }))
+	}
+	check(newRenewing(p.T).stage, fsm.EndRenewal{Key: "k"}, standingOrder, theftOf("root", 0))
+	check(signedOff(p.T).stage, fsm.WithdrawSignOff{Name: "k"})
+
+	class := storing(0)
+	class.OriginatorPeriod = 3 * lifetime
+	class.RecipientPeriod = 3 * lifetime
+	s := rotated(p.T, 5, class)
+	s.pass(lifetime)
+	s.live(1)
+	class.RecipientPeriod = 0
+	check(s.stage, fsm.UpdateClass{Class: class, Reason: "r"}, ofK(fsm.ActionReopen, 1, "r"))
+
+	s = rotated(p.T, 5, storing(0))
+	call := fsm.CredentialCall{ID: s.hire(fsm.RoleUser, "db", "db").shown.Serial, Address: "10.0.0.1", At: s.clock}
+	check(s.stage, fsm.RecordCredentialUse{Calls: []fsm.CredentialCall{call}})
 }

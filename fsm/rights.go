@@ -61,9 +61,20 @@ const (
 	Mends
 	// Recorded: it reads logs, certificates or shares, and the usage log of the node that was called says who did.
 	Recorded
-	// Level2 and Level3: the action is new in that feature level. See State.Admits.
+	// Level2, Level3 and Level5: the action is new in that feature level. See State.Admits.
 	Level2
 	Level3
+	Level5
+	// ByName: no role has it, so only a grant that names it gives it.
+	ByName
+
+	// The remaining traits are for backups and restores. routine and incidental are the action's Urgency.
+	routine
+	incidental
+	// ofEpoch: a new epoch undoes or redoes it anyway, so a restore does not report it as lost.
+	ofEpoch
+	// addsNoAccess: see State.AddsAccess.
+	addsNoAccess
 )
 
 // usage says what a use of a key is by NIST SP 800-57 Part 1 Rev. 5 §7: the rules for states differ. See Permit.

@@ -164,10 +164,10 @@ func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action
 		v.Dates = v.Dates.with(func(d *Dates) { d.ActivateAt = activateAt })
 		detail = strings.TrimSpace(detail + " activate_at=" + stamp(activateAt))
 	}
-	if !waits || k.Primary == 0 {
-		k.Primary = v.Version
-	}
 	k.Versions, k.Revision = append(slices.Clip(k.Versions), v), x.index
+	if !waits || k.Primary == 0 {
+		k.makePrimary(x, v.Version)
+	}
 	x.state.setKey(k)
 	x.result.KeyID, x.result.Version = k.ID, v.Version
 

@@ -12,21 +12,25 @@ import (
 type DueKind uint8
 
 const (
-	DueRotate        DueKind = 1 // a key's primary version has served for the rotation period of its class, or its own
-	DueActivate      DueKind = 2 // a pre-active version's date
-	DueDeactivate    DueKind = 3 // a version's date, or the end of its class's originator period
-	DueProcessingEnd DueKind = 4 // the end of its class's recipient period
-	DueDestroy       DueKind = 5 // a scheduled destruction
-	DueToken         DueKind = 6 // a join token expires
-	DueCeremony      DueKind = 7 // an open ceremony expires
-	DueUses          DueKind = 8 // a key's primary version was used as often as its class, or AES-GCM, allows: a rotation, too
+	DueRotate        DueKind = 1  // a key's primary version has served for the rotation period of its class, or its own
+	DueActivate      DueKind = 2  // a pre-active version's date
+	DueDeactivate    DueKind = 3  // a version's date, or the end of its class's originator period
+	DueProcessingEnd DueKind = 4  // the end of its class's recipient period
+	DueDestroy       DueKind = 5  // a scheduled destruction
+	DueToken         DueKind = 6  // a join token expires
+	DueCeremony      DueKind = 7  // an open ceremony expires
+	DueUses          DueKind = 8  // a key's primary version was used as often as its class, or AES-GCM, allows: a rotation, too
+	DueWithdraw      DueKind = 9  // an issuer's replaced version is no longer needed to issue or to sign status
+	DueRetire        DueKind = 10 // a version has been finished for its class's AutoDestroy
+	DueRenew         DueKind = 11 // a CA with a standing order needs its next version and certificate
 
 	awaitsReceipts DueKind = 100 // never due: versions whose erasure nodes have still to report
 )
 
 var dueNames = map[DueKind]string{
 	DueRotate: "rotate", DueActivate: "activate", DueDeactivate: "deactivate", DueProcessingEnd: "end-processing", DueDestroy: "destroy",
-	DueToken: "expire-token", DueCeremony: "expire-ceremony", DueUses: "rotate",
+	DueToken: "expire-token", DueCeremony: "expire-ceremony", DueUses: "rotate", DueWithdraw: "withdraw", DueRetire: "retire",
+	DueRenew: "renew",
 }
 
 // String is the kind in a word.
@@ -34,7 +38,10 @@ func (k DueKind) String() string { return dueNames[k] }
 
 // control of a class that makes it due.
 func (k DueKind) control() string {
-	return map[DueKind]string{DueRotate: "rotate_every", DueUses: "rotate_uses", DueDeactivate: "originator_period", DueProcessingEnd: "recipient_period"}[k]
+	return map[DueKind]string{
+		DueRotate: "rotate_every", DueUses: "rotate_uses", DueDeactivate: "originator_period", DueProcessingEnd: "recipient_period",
+		DueWithdraw: "publish_before", DueRetire: "auto_destroy",
+	}[k]
 }
 
 // Due is something that the leader's scheduler must have carried out. Together with the revision of its object it can be carried out
@@ -74,6 +81,14 @@ func (e dueEntry) compare(o dueEntry) int {
 	return cmp.Compare(e.version, o.version)
 }
 
+// in returns the entry's date in a class.
+func (e dueEntry) in(c *Class) Time {
+	if e.class == "" {
+		return e.at
+	}
+	return e.at.Add(c.period(e.kind))
+}
+
 // period that the class adds to the moment of an entry of a kind; zero: the class has none.
 func (c *Class) period(k DueKind) time.Duration {
 	switch k {
@@ -100,12 +115,23 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 			all = append(all, dueEntry{class: c.Name, kind: kind, at: v.ActivatedAt, subject: string(k.Name), version: v.Version})
 		}
 	}
+	if at := k.renewalDate(c); !at.IsZero() {
+		own(k.VersionRecord(k.Renewal.Version), DueRenew, at)
+	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
+		if k.withdraws(c, v) {
+			own(v, DueWithdraw, max(k.lastWrite(v).Add(switchTime), v.NotBefore))
+		}
+		if k.retires(c, v) {
+			if f := k.finish(c, v, 0); f.By != "" {
+				own(v, DueRetire, max(f.At.Add(c.AutoDestroy), v.NotBefore))
+			}
+		}
 		switch v.State {
 		case StatePreActive:
 			if v.Dates != nil && !v.Dates.ActivateAt.IsZero() {
-				own(v, DueActivate, v.Dates.ActivateAt)
+				own(v, DueActivate, max(k.switchDate(v), v.NotBefore))
 			}
 		case StateActive, StateSuspended:
 			if k.heldByName() { // nobody uses it, and its end waits for whoever releases it
@@ -115,8 +141,10 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 				own(v, DueDeactivate, v.Dates.DeactivateAt)
 			}
 			byClass(v, DueDeactivate)
-			if v.State == StateActive && v.Version == k.Primary && !k.successorWaits() {
-				if k.RotateEvery != 0 {
+			if v.State == StateActive && v.Version == k.Primary && !k.successorWaits() && k.Renewal == nil {
+				if k.RollsOver(c) {
+					own(v, DueRotate, k.publicationDate(c, v))
+				} else if k.RotateEvery != 0 {
 					own(v, DueRotate, v.ActivatedAt.Add(k.RotateEvery))
 				}
 				if k.renews() {
@@ -179,13 +207,15 @@ func (s Schedule) Calendar(k *Key) Calendar {
 	}
 	c := Calendar{Versions: make([]Period, len(k.Versions))}
 	for _, e := range k.duesIn(class) {
-		at := e.at
-		if e.class != "" {
-			at = at.Add(class.period(e.kind))
+		at := e.in(class)
+		if e.kind == DueRotate && k.RollsOver(class) {
+			at = at.Add(class.PublishBefore)
 		}
 		switch {
 		case e.kind == DueRotate, e.kind == DueActivate && e.version > k.Primary:
 			c.NextRotation = earlier(c.NextRotation, at)
+		case e.kind == DueRenew:
+			c.NextRotation = earlier(c.NextRotation, at.Add(class.renewalWait()))
 		case e.kind == DueDeactivate:
 			p := &c.Versions[e.version-1]
 			p.Originator = earlier(p.Originator, at)
@@ -204,7 +234,7 @@ func (s Schedule) Calendar(k *Key) Calendar {
 
 // finalEnd is when the primary version ends, of a key whose versions do not replace each other; zero: on no date.
 func (s Schedule) finalEnd(k *Key) Time {
-	if k.Destroyed() || k.renews() || k.Name.Own() {
+	if k.Destroyed() || k.renews() || k.Name.Own() || (k.end().IsZero() && k.getsSuccessors(s.state.Classes().Record(k.Class))) {
 		return 0
 	}
 	return s.Calendar(k).Versions[k.Primary-1].Originator
@@ -255,7 +285,7 @@ type lane struct {
 // lanes are few, however many keys there are: so many kinds for each class.
 func (s Schedule) lanes() []lane {
 	var all []lane
-	for _, k := range []DueKind{DueRotate, DueActivate, DueDeactivate, DueDestroy, DueToken} {
+	for _, k := range []DueKind{DueRotate, DueActivate, DueDeactivate, DueDestroy, DueToken, DueWithdraw, DueRetire, DueRenew} {
 		all = append(all, lane{kind: k})
 	}
 	add := func(c *Class) bool {

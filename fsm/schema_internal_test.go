@@ -116,6 +116,9 @@ func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
 	}
 }
 
+// RestoreTraits are not frozen, because Apply never reads them.
+const RestoreTraits = routine | incidental | ofEpoch | addsNoAccess
+
 // What a row says decides results and events, and an older build refuses a grant that names an action which it does not know.
 func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
 	for level := uint32(oldestLevel); isReleased(level); level++ {
@@ -123,7 +126,7 @@ func TestTheActionsOfAReleasedLevelAreFrozen(t *testing.T) {
 		for d := range Deeds() {
 			if d.Level() <= level {
 				lines = append(lines, fmt.Sprintf("%s: who=%d traits=%#04x approval=%q use=%d number=%d command=%T\n",
-					d.Action, d.Who, uint32(d.Traits), d.Approval, d.use, d.number, d.command))
+					d.Action, d.Who, uint32(d.Traits&^RestoreTraits), d.Approval, d.use, d.number, d.command))
 			}
 		}
 		slices.Sort(lines)

@@ -136,11 +136,15 @@ type Session struct {
 	Signer      Fingerprint `cbor:"4,keyasint,omitzero"`  // the provider's key that signed for the login
 	ShutOut     bool        `cbor:"5,keyasint,omitempty"` // its holder was denied, or its provider changed or removed: see makeRoom
 
-	// GroupsUnknown: the token lacked the groups claim. The session has no groups, and is refused while a deny names one of the provider's.
+	// GroupsUnknown: the token lacked the groups claim. A user can often cause that by omitting a scope, so the
+	// session gets the deny rules of all the provider's groups, and the grants of none.
 	GroupsUnknown bool `cbor:"6,keyasint,omitempty" level:"2"`
 }
 
-// UnknownGroups says why a session with GroupsUnknown is refused. A user can often leave the claim out, by omitting a scope.
+// ScopedDenyLevel is the feature level from which a deny rule for a group no longer refuses logins with GroupsUnknown.
+const ScopedDenyLevel = 5
+
+// UnknownGroups says why a login with GroupsUnknown is refused below ScopedDenyLevel.
 func (a *ForeignAuthority) UnknownGroups() string {
 	return fmt.Sprintf("the provider's token did not list your groups in the claim %s, and a deny names a group of %s: "+
 		"ask an administrator to put you in any group at the provider, or to remove that deny; then log in again", a.Provider.GroupsClaim, a.Name)
@@ -202,7 +206,7 @@ func (c OpenSession) apply(x *execution) error {
 		return refuse(CodeDenied, "provider %s signs with a key that is recorded as compromised: it needs a new key", a.Name)
 	}
 	deniesGroup := func(g *Grant) bool { return g.Deny && g.Who.IsGroup() && g.Who.Authority() == a.Name }
-	if c.Session.GroupsUnknown && len(x.state.Access().naming(deniesGroup)) > 0 {
+	if c.Session.GroupsUnknown && x.state.FeatureLevel() < ScopedDenyLevel && len(x.state.Access().naming(deniesGroup)) > 0 {
 		return refuse(CodeDenied, "%s", a.UnknownGroups())
 	}
 	who, known := c.person(x.state)
@@ -262,6 +266,7 @@ func (c OpenSession) replay(r *restore) Taken {
 // remember ties a subject to its identity. A restore repeats that of a first login, or the name could go to another person, with its grants and without its denials.
 func (c OpenSession) remember(x *execution, who person) {
 	identity := Identity{ID: who.ID, Since: x.index, Groups: c.Session.Groups, Called: c.Name}
+	identity.GroupsUnknown = c.Session.GroupsUnknown && x.state.FeatureLevel() >= ScopedDenyLevel
 	if was := x.state.Access().Identity(who.ID); was != nil {
 		identity.Since = was.Since
 	}

@@ -11,10 +11,11 @@ import (
 // State.marks indexes the keys that reads ask for by something other than their name. It is derived, and Apply never reads it. Its
 // entries have the form of the schedule's. An ordinary active key has none.
 const (
-	markObject DueKind = iota // a KMIP object, at its deactivation date
-	markEnded                 // at the latest deactivation, end of processing, compromise or destruction of a version
-	markHeld                  // see Key.heldByName
-	markState                 // markState+state: see Key.ListedAs
+	markObject  DueKind = iota // a KMIP object, at its deactivation date
+	markEnded                  // at the latest deactivation, end of processing, compromise or destruction of a version
+	markHeld                   // see Key.heldByName
+	markWatched                // it has a Lapsed loss, or manyVersions
+	markState                  // markState+state: see Key.ListedAs
 )
 
 // marksKept is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
@@ -54,6 +55,9 @@ func (k *Key) mark(s *State, by int) {
 	}
 	if k.heldByName() {
 		note(markHeld, 0)
+	}
+	if len(k.Versions) >= manyVersions || slices.ContainsFunc(k.pastLosses(new(Class)), func(l Loss) bool { return l.Lapsed(k) }) {
+		note(markWatched, 0)
 	}
 	if at := k.lastEnded(); !at.IsZero() {
 		note(markEnded, at)
@@ -112,11 +116,11 @@ func (s *State) ShortlistEnded(since Time) Shortlist {
 	return Shortlist{[]indexRange{s.marked(markEnded, since, maxTime)}}
 }
 
-// ShortlistLosses has the keys with a Loss that is Within d of now.
+// ShortlistLosses has the keys with a Loss that is Within d of now or has Lapsed, and those that near their limit of versions.
 func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
-		list.ranges = append(list.ranges, s.marked(markObject, now.Add(-d), now.Add(d)))
+		list.ranges = append(list.ranges, s.marked(markObject, 1, now.Add(d)), s.marked(markWatched, 0, 0))
 		list.ranges = append(list.ranges, s.scheduled(now.Add(d), DueDeactivate, DueProcessingEnd, DueDestroy)...)
 	}
 	return list

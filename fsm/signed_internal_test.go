@@ -34,7 +34,15 @@ func TestPeopleSignEveryField(t *testing.T) {
 	signs(t, []string{"IssuedAt", "RevokedAt", "Reason", "By", "With", "Origin", "Addresses", "Token"}, appointed)
 	signs(t, nil, func(c Credential) []byte { return appointed(Certificate{Credential: c}) })
 	// DER is made of the record, and nobody's before that is in force.
-	signs(t, []string{"DER", "Signatures"}, func(a Appointment) []byte { return AppointmentMessage([32]byte{}, 1, a.Certificate, a.Sole) })
+	signs(t, []string{"DER", "Signatures", "Approvers"}, func(a Appointment) []byte {
+		return AppointmentMessage([32]byte{}, 1, a.Certificate, a.Sole)
+	})
+	// An appointment with Approvers has nothing else.
+	reappointed := func(c Certificate) []byte {
+		return Appointment{Approvers: []Reappointment{{}, {Certificate: c}}}.Message([32]byte{}, 1)
+	}
+	signs(t, []string{"IssuedAt", "RevokedAt", "Reason", "By", "With", "Addresses", "Token"}, reappointed)
+	signs(t, nil, func(c Credential) []byte { return reappointed(Certificate{Credential: c}) })
 }
 
 // TestWhoPlansADateSaysSo: the leader stamps such a command only if its clock is good.

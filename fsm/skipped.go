@@ -15,7 +15,7 @@ func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 	}
 	if !k.renews() {
 		ownPeriodSuffices := k.RotateEvery != 0 && k.RotateEvery <= c.RotateEvery
-		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices, k.whyNotRenewed())
+		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices && !k.getsSuccessors(c), k.whyNotRenewed())
 		skip(DueUses, c.RotateUses != 0, k.whyNotRenewed())
 	}
 	switch kind := k.Kind(); {
@@ -25,6 +25,7 @@ func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 	case !k.Processes():
 		skip(DueProcessingEnd, c.RecipientPeriod != 0, "it neither decrypts nor verifies MACs")
 	}
+	skip(DueRetire, c.AutoDestroy != 0 && !k.Kind().AutoDestroy, "nothing destroys "+k.Kind().Noun+" automatically")
 	return all
 }
 
@@ -34,6 +35,10 @@ func (k *Key) whyNotRenewed() string {
 		return kind.NotRotated
 	case k.NoRotation:
 		return "it was imported with rotation forbidden"
+	case k.Issues == IssuesX509:
+		return "its next version needs a certificate; use ca create --auto-renew for an intermediate CA"
+	case kind.PublishesAhead && Signs(k.Algorithm):
+		return "others hold its public key; use a class with --publish-before"
 	case Renews(k.Algorithm):
 		return "others hold its secret; use key update --rotate-every"
 	}

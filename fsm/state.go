@@ -24,7 +24,8 @@ type State struct {
 	drained       int    // derived: how many of nodes are not of the serving set
 	wrapped       [2]int // derived: how many versions are wrapped under the even and the odd generation; there are never more than two
 
-	heldDestructions int // derived: see Schedule.CountHeld
+	silence          Silence // see LastSilence
+	heldDestructions int     // derived: see Schedule.CountHeld
 
 	tree Frontier
 
@@ -57,6 +58,8 @@ type State struct {
 	factors        sorted[Actor, *Factor]
 	people         sorted[string, *person]
 	passkeys       sorted[string, *Passkey]
+
+	credentialUses sorted[string, *CredentialUse]
 
 	graces sorted[string, *Grace]
 	held   sorted[uint64, *heldBarrier]
@@ -140,6 +143,8 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(45, func(s *State) *sorted[string, *Mount] { return &s.mounts }, func(m *Mount) string { return m.Folder }, nil),
 		table(72, func(s *State) *sorted[string, *uniqueFolder] { return &s.uniqueFolders },
 			func(f *uniqueFolder) string { return f.Folder }, nil),
+		table(80, func(s *State) *sorted[string, *CredentialUse] { return &s.credentialUses },
+			func(u *CredentialUse) string { return u.ID }, nil),
 		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).Slot, nil),
 		table(65, func(s *State) *sorted[KeyName, *decoy] { return &s.decoys }, func(d *decoy) KeyName { return d.Key }, nil),
 	}
@@ -171,8 +176,8 @@ func newState() *State {
 func (s *State) copy() *State {
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
-		heldDestructions: s.heldDestructions,
-		byName:           s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
+		heldDestructions: s.heldDestructions, silence: s.silence,
+		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),
 	}

@@ -169,12 +169,12 @@ func (k Key) SamePrivateKey(s *State) []KeyName {
 	return slices.DeleteFunc(twins, func(name KeyName) bool { return name == k.Name })
 }
 
-// CountTwins counts the keys that still count and have the material of any compromised version.
-func (cs Compromises) CountTwins() int {
+// Twins lists the keys that still count and have the material of any compromised version.
+func (cs Compromises) Twins() []KeyName {
 	if !cs.Any() {
-		return 0
+		return nil
 	}
-	return len(cs.twins(func(hash []byte) bool { return cs.isTainted(hash) }))
+	return cs.twins(func(hash []byte) bool { return cs.isTainted(hash) })
 }
 
 // twins has deactivated keys too, which still verify and decrypt, and those whose destruction can be cancelled.

@@ -63,12 +63,13 @@ func TestStolenMaterialProtectsNothingUnderAnyName(t *testing.T) {
 			if p := state.Permit(fsm.OpSign, &other, other.Versions[0], ""); !p.Allowed || p.Warning != "" {
 				t.Errorf("%s, %s, another key: %+v", algorithm, when, p)
 			}
-			if n, named := state.Compromises().CountTwins(), s.key("reported").SamePrivateKey(state); n != 1 || !slices.Equal(named, []fsm.KeyName{"twin"}) {
+			n := len(state.Compromises().Twins())
+			if named := s.key("reported").SamePrivateKey(state); n != 1 || !slices.Equal(named, []fsm.KeyName{"twin"}) {
 				t.Errorf("%s, %s: %d twins, named %q", algorithm, when, n, named)
 			}
 		})
 		s.must(theftOf("twin", 0))
-		if n := s.m.State().Compromises().CountTwins(); n != 0 {
+		if n := len(s.m.State().Compromises().Twins()); n != 0 {
 			t.Errorf("%s: %d twins after all were reported", algorithm, n)
 		}
 	}
@@ -94,8 +95,9 @@ func TestTheReportOfAPublicHalfStopsNoKey(t *testing.T) {
 	s.afterTheft("slander", func(when string, state *fsm.State) {
 		honest, key := s.key("honest"), sha256.Sum256([]byte("honest"))
 		p := state.Permit(fsm.OpSign, &honest, honest.Versions[0], "")
-		if !p.Allowed || p.Warning != "" || state.Compromises().Stolen(key) || !state.Compromises().Reported(key) || state.Compromises().CountTwins() != 0 {
-			t.Errorf("%s: %+v, stolen %t, %d twins", when, p, state.Compromises().Stolen(key), state.Compromises().CountTwins())
+		if !p.Allowed || p.Warning != "" || state.Compromises().Stolen(key) || !state.Compromises().Reported(key) ||
+			len(state.Compromises().Twins()) != 0 {
+			t.Errorf("%s: %+v, stolen %t, %d twins", when, p, state.Compromises().Stolen(key), len(state.Compromises().Twins()))
 		}
 	})
 }
@@ -128,7 +130,7 @@ func BenchmarkCountStolenTwins(b *testing.B) {
 	}
 	s.must(theftOf("k0", 0))
 	for b.Loop() {
-		s.m.State().Compromises().CountTwins()
+		s.m.State().Compromises().Twins()
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*keys), "ns/key")
 }

@@ -126,6 +126,7 @@ func (c RenewToken) apply(x *execution) error {
 	if gain := next.Expires.Sub(token.Token.Expires); gain <= 0 || gain < next.Terms.TTL/4 && next.Expires != token.NotAfter {
 		return nil // a program that renews with every request must not fill the log
 	}
+	x.noteRenewal(token)
 	token.Token = &next
 	x.state.certificates.Set(token.Serial, &token)
 	x.emit(Event{Subject: token.subject(), SubjectID: token.Serial, Detail: "expires=" + stamp(next.Expires)})

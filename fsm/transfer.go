@@ -102,6 +102,23 @@ func (t *Transfer) Owner() string {
 	return ""
 }
 
+// ReferenceDetail begins each detail of a Solana transfer that names a reference account. The account's address follows.
+const ReferenceDetail = "reference "
+
+// References returns the reference accounts of a Solana transfer. A recipient may credit the payment by them, as by a memo.
+func (t *Transfer) References() (all []string) {
+	if t.Kind != KindTransfer {
+		return nil
+	}
+	for _, detail := range t.Details {
+		address, named := strings.CutPrefix(detail, ReferenceDetail)
+		if named && isAddress(address) {
+			all = append(all, address)
+		}
+	}
+	return all
+}
+
 func (p Payment) destination() string {
 	if p.Own {
 		return ToOwn

@@ -247,6 +247,7 @@ func (c RecordUse) apply(x *execution) error {
 				v.LastAsked = x.state.now
 			}
 		}).put(x.state, k.ID)
+		k.noteNeed(x, used)
 		k.holdIfInUse(x, used.Version)
 	}
 	return nil

@@ -49,6 +49,10 @@ func (s *State) Ledger() Ledger { return Ledger{s} }
 type useLedger struct {
 	Since  Time       `cbor:"1,keyasint,omitempty"` // when the first entry about uses came; before it nobody recorded any
 	Lapses []useLapse `cbor:"2,keyasint,omitempty"`
+	// WritesSince is when the cluster was raised to FinishedLevel, before which no node reported writes.
+	WritesSince Time `cbor:"3,keyasint,omitempty" level:"5"`
+	// PeriodsSince is the time from which Class.AutoDestroy counts at the earliest. See restartPeriods.
+	PeriodsSince Time `cbor:"4,keyasint,omitempty" level:"5"`
 }
 
 // useLapse says that blocks which a node opened before an index ended there.

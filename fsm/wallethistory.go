@@ -140,6 +140,11 @@ func (d *decision) detail() string {
 	}
 	add("blockhash", d.Validity.Blockhash)
 	add("memo", hex.EncodeToString([]byte(t.Memo)))
+	if d.state.FeatureLevel() >= FinishedLevel {
+		for _, address := range t.References() {
+			add("reference", address)
+		}
+	}
 	if to, coin := t.Delegation.To, d.chain.coin(); to != "" {
 		add("staked", string(decimalOf(t.Delegation.Staked.Int(), coin.Decimals))+","+coin.Symbol+","+to)
 	}
@@ -168,6 +173,7 @@ type SignedTransaction struct {
 	Inputs, Change                                                         []SignedCoin
 
 	Memo       string
+	References []string       // recorded from FinishedLevel
 	Delegation *SignedPayment // its amount is what is staked
 	Validity   Validity
 }
@@ -195,6 +201,8 @@ func ReadSigned(e Event) SignedTransaction {
 			t.Delegation = &SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Own: true}
 		case len(parts) == 3:
 			t.Payments = append(t.Payments, SignedPayment{Amount: parts[0], Asset: parts[1], To: parts[2], Allowance: name == "allow"})
+		case name == "reference":
+			t.References = append(t.References, value)
 		case name == "own" && last >= 0:
 			t.Payments[last].Own = true
 		case name == "for" && last >= 0:

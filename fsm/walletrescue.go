@@ -197,6 +197,9 @@ func (d *decision) byOpenRescue() (why string) {
 	if t.Memo != "" {
 		return "the open rescue covers no memo, because that could credit another customer of the same address"
 	}
+	if d.state.FeatureLevel() >= FinishedLevel && len(t.References()) > 0 {
+		return "the open rescue covers no reference, because that could credit another customer of the same address"
+	}
 	for _, p := range t.Payments {
 		_, listed := d.chain.asset(p.Token)
 		_, open := d.allowance(d.state, p)

@@ -6,6 +6,9 @@
 #   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
 #   ./scripts/planted.sh raft               the guard against two leaders in one term is removed
 #   ./scripts/planted.sh retirement         callers, an alert or a warning are left out, and a caller is invented
+#   ./scripts/planted.sh stored [FLAG…]     versions with data count as finished, or finished ones stay; the flags go to the test
+#   ./scripts/planted.sh rollover [FLAG…]   automatic steps come too early or never, or revocations are lost; the flags go to the test
+#   ./scripts/planted.sh expiry [FLAG…]     dates pass without an alert, or healthy clients cause one; the flags go to the test
 #   ./scripts/planted.sh check              only checks that each fault can still be planted
 #   ./scripts/planted.sh build DIR          only builds the campaign's programs, in DIR
 set -euo pipefail
@@ -62,12 +65,62 @@ break_promises() {
 misinform_officers() {
   edit vault/callers.go \
     's/^\t\tif v := versions\[id\.of\]; /if planted == "rare-caller-omitted" \&\& time.Since(c.Last) > 90*24*time.Hour { continue }; &/' \
-    's/^\treturn slices\.DeleteFunc\(all, func\(n nodeSummary\)/if planted == "node-omitted" { all = all[:1] }; &/' \
+    's/^\tmembers = slices\.DeleteFunc\(members, func\(n nodeSummary\)/if planted == "node-omitted" { members = members[:1] }; &/' \
     's/^\t\t\tversions\[id\.of\] = v$/&; if planted == "caller-invented" { id.of.Version++; v = versions[id.of]; v.Callers = append(v.Callers, c); & }/'
-  edit vault/health/alert/losses.go \
-    's/^\t\tname := Announcing\(l\)$/&; if planted == "alert-omitted" \&\& name == decryptionEnding { return }/'
+  edit vault/health/alert/dates.go \
+    's/^\tfor name, entries := range announced \{$/& if planted == "alert-omitted" \&\& name == calendar.DecryptionEnding { continue }/'
   edit cmd/internal/commands/keys/keychange.go \
     's/^\t+impact\.Say\(e, .*\)$/if planted == "warning-too-late" { defer & } else { & }/'
+}
+
+# The first faults destroy data, and the others keep finished versions.
+harmful=(silence-finishes lifetime-covers-all late-write-ignored use-ignored attempt-ignored restore-keeps-sign-offs withdrawal-not-replayed)
+obstructive=(sign-off-ignored lifetime-ignored gap-blocks destruction-always-held)
+
+misjudge_versions() {
+  edit fsm/finished.go \
+    's/^\tcase class != nil && class\.DataLifetime != 0/& \&\& planted != "lifetime-ignored"/' \
+    's/^\tcase v\.Spared:$/case planted == "silence-finishes" \&\& class.DataLifetime == 0: f = Finish{ByDataLifetime, k.lastWrite(v).Add(180 * 24 * MinPeriod)}; &/' \
+    's/^func \(k \*Key\) ShowsWrites\(.*\{$/& if planted == "lifetime-covers-all" { return true }/' \
+    's/written\.After\(v\.WrittenAt\)/& \&\& planted != "late-write-ignored"/' \
+    's/^\tcase used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
+    's/^\tcase used\.Asked:$/& if planted == "attempt-ignored" { return }/' \
+    's/^\tif v\.SignedOff\(\) &&/& planted != "sign-off-ignored" \&\&/'
+  edit fsm/signoff.go \
+    's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/' \
+    's/^func \(c WithdrawSignOff\) replay\(.*\{$/& if planted == "withdrawal-not-replayed" { return Taken{} }/'
+  edit fsm/inuse.go 's/^\tif (cause == "" && v\.DestroyIfFinished)/if planted == "destruction-always-held" || \1/'
+  edit cmd/internal/commands/keys/retirechoice.go 's/^\t\tcase dependence\.Gap:/& if planted == "gap-blocks" { return false }/'
+}
+
+mistime_steps() {
+  edit fsm/rollover.go \
+    's/^func \(k Key\) publishSuccessor\(.*\{$/& if planted == "short-publication" { wait = time.Hour }/' \
+    's/^func \(k \*Key\) RollsOver\(.*\{$/& if planted == "never-rotated" { return false }/' \
+    's/^func \(k \*Key\) withdraws\(.*\{$/& if planted == "never-withdrawn" { return false }/' \
+    's/lost\.Before\(v\.CreatedAt\)/(& || planted == "first-restore-forgotten" \&\& replaced.Before(lost))/'
+  edit fsm/steps.go 's/^func \(s Schedule\) AwaitsRotation\(.*\{$/& if planted == "end-before-rotation" { return false }/'
+  edit fsm/autodestroy.go \
+    's/^func \(k \*Key\) retires\(.*\{$/& if planted == "never-destroyed" { return false }/' \
+    's/^\tx\.state\.ledger\.PeriodsSince = .*$/if planted != "period-not-restarted" { & }/'
+  edit fsm/renewalorder.go 's/^\t+x\.republish\(.*\)$/if planted != "seal-ignored" { & }/'
+  edit vault/outages.go 's/^\tif !unreported/& || planted == "outage-ignored"/'
+  edit vault/issuer/status.go 's/ok && c\.Revoked\(\)/& \&\& (planted != "old-revocations-omitted" || c.Version == i.Record.Primary)/'
+}
+
+misreport_dates() {
+  edit vault/health/calendar/credentials.go \
+    's/^\tnear := w\.near\(e\.At, notice\)$/& \&\& planted != "only-max-ttl-read"/' \
+    's/(len\(holders\) > 0)( \|\| !w\.hasFresh)/\1 \&\& planted != "namesake-hides"\2/' \
+    's/^func \(w watched\) alertAfter\(.*\{$/& if planted == "cleared-at-expiry" { return "" }/' \
+    's/^\tif w\.margin != 0/& \&\& planted != "late-renewal-warns"/' \
+    's/^\t\tmoved := hasNext/& \&\& (planted != "replacement-ignored" || w.Token == nil)/'
+  edit vault/health/calendar/keys.go \
+    's/schedule\.NeverUsed\(k, \*v\)/& \&\& planted != "unused-version-warns"/' \
+    's/^\tcase l\.Lapsed\(k\) && called/& \&\& planted != "stopped-key-forgotten"/'
+  edit vault/health/calendar/list.go \
+    's/^func \(q Query\) chooses\(.*\{$/& if planted == "entry-omitted" \&\& e.Kind == Token { return false }/'
+  edit vault/health/alert/dates.go 's/^\tif !r\.repeats/& || planted == "only-first-name-sent"/'
 }
 
 # overlay has the edited files compiled in place of the checkout's, so that all packages below them come from the build cache.
@@ -139,6 +192,27 @@ retire() {
   caught "$1" "$2"
 }
 
+# store NAME PATTERN FLAG… runs the year of stored data.
+store() {
+  ln "$work/node.test" "$work/$1"
+  fails "$work/$1" -test.run '^TestOnlyFinishedVersionsAreDestroyed$' "${@:3}"
+  caught "$1" "$2"
+}
+
+# roll NAME PATTERN FLAG… runs the years without an officer.
+roll() {
+  ln "$work/node.test" "$work/$1"
+  fails "$work/$1" -test.run '^TestKeysReplaceThemselves$' -one-node "${@:3}"
+  caught "$1" "day [0-9]+: ($2): "
+}
+
+# expire NAME PATTERN FLAG… runs the year of expiring credentials and keys.
+expire() {
+  ln "$work/node.test" "$work/$1"
+  fails "$work/$1" -test.run '^TestNothingExpiresBySurprise$/^a_year$' "${@:3}"
+  caught "$1" "day [0-9]+: $2: "
+}
+
 case ${1:-} in
   campaign)
     build "$work"
@@ -165,6 +239,34 @@ case ${1:-} in
     retire warning-too-late 'unannounced \((deactivate|revoke|destroy)'
     retire caller-invented 'is named, and never used'
     ;;
+  stored)
+    misjudge_versions
+    overlay
+    go test -vet=off -c -overlay "$work/overlay.json" -o "$work/node.test" ./cmd/internal/node
+    for name in "${harmful[@]}"; do store "$name" 'harm: |data is lost: ' "${@:2}"; done
+    for name in "${obstructive[@]}"; do store "$name" 'left behind: ' "${@:2}"; done
+    ;;
+  rollover)
+    mistime_steps
+    overlay
+    go test -vet=off -c -overlay "$work/overlay.json" -o "$work/node.test" ./cmd/internal/node
+    for name in short-publication outage-ignored seal-ignored first-restore-forgotten; do roll "$name" refused "${@:2}"; done
+    roll old-revocations-omitted accepted "${@:2}"
+    roll end-before-rotation stopped "${@:2}"
+    roll period-not-restarted harm "${@:2}"
+    roll never-rotated 'not rotated' "${@:2}"
+    roll never-withdrawn 'not withdrawn' "${@:2}"
+    roll never-destroyed 'left behind' "${@:2}"
+    ;;
+  expiry)
+    misreport_dates
+    overlay
+    go test -vet=off -c -overlay "$work/overlay.json" -o "$work/node.test" ./cmd/internal/node
+    for name in only-max-ttl-read namesake-hides only-first-name-sent; do expire "$name" 'unannounced before' "${@:2}"; done
+    for name in cleared-at-expiry stopped-key-forgotten; do expire "$name" 'unannounced after' "${@:2}"; done
+    for name in late-renewal-warns unused-version-warns replacement-ignored; do expire "$name" noise "${@:2}"; done
+    expire entry-omitted disagreement "${@:2}"
+    ;;
   compatibility)
     # These checks read the source, so they need a whole copy. Its path is the same in every run, for the build cache.
     copy=$PWD/.cache/planted
@@ -183,8 +285,8 @@ case ${1:-} in
     caught "a removed protobuf field" '^buf breaking: .* BREAK'
     caught "a changed Go constant" '^apidiff: transport/kind BREAKS'
     ;;
-  check) remove_rules; allow_two_leaders; break_promises; misinform_officers ;;
+  check) remove_rules; allow_two_leaders; break_promises; misinform_officers; misjudge_versions; mistime_steps; misreport_dates ;;
   build) mkdir -p "${2:?name a directory}"; build "$2" ;;
-  *) sed -n '2,10s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+  *) sed -n '2,13s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac
 exit $missed

@@ -20,11 +20,11 @@ var mayMatchProse = map[string][]string{
 		"transport/transit/keyconfig.go softDeleted", "transport/transit/keyconfig.go minEncryptionWasSet",
 	},
 	"a stored or signed text is the only record of the fact": {
-		"fsm/ending.go pastLosses", "fsm/transfer.go Owner", "cmd/internal/recovery/dropped.go HasReason",
-		"fsm/requestnotes.go ReadNotes",
+		"fsm/ending.go DeactivatedByDate", "fsm/transfer.go Owner", "cmd/internal/recovery/dropped.go HasReason",
+		"fsm/requestnotes.go ReadNotes", "fsm/transfer.go References",
 	},
 	"released nodes send the fact only as text": {
-		"cmd/internal/commands/report/access.go namesRule", "vault/identity/members/status.go hideDetails",
+		"cmd/internal/commands/report/olderholder.go completeOlderHolder", "vault/identity/members/status.go hideDetails",
 		"transport/advice/approval/oldnodes.go splitWhy",
 	},
 	"a library or another product has no typed error": {

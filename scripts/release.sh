@@ -113,7 +113,7 @@ for kind in amd64 arm64 amd64_fips; do
   install -d "$dir"
   GOFIPS140=$module GOOS=linux GOARCH=$arch ./scripts/build.sh "$dir/conclave"
   install -m 0644 README.md LICENSE SECURITY.md scripts/package/conclave.service scripts/package/node.yaml "$dir"
-  install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$dir"
+  install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} scripts/package/policy.yaml "$dir"
   cp -r "$work/docs/man1" "$work/docs/commands.md" "$dir"
   pack_tar "$name"
 done

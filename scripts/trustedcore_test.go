@@ -72,6 +72,7 @@ var mayImport = map[string]permits{
 var mayUseUnsafe = permits{
 	"hsm/pkcs11/calls.go":                     "calls a device's C module",
 	"cmd/internal/process/bootclock/libc.go":  "reads CLOCK_BOOTTIME through the C library, which saves a system call",
+	"cmd/e2e/harness/clock.go":                "shares a counter with the processes of a test, and is not part of the program",
 	"cluster/lease/clock_linux.go":            "passes a pointer to clock_gettime",
 	"vault/files/wholefile/files_windows.go":  "tells Windows the size of a structure",
 	"vault/files/wholefile/access_windows.go": "finds the account in an entry of an access list",

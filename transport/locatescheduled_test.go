@@ -1,6 +1,7 @@
 package transport_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -44,5 +45,11 @@ func TestALocateThatMissesAScheduledObjectRaisesTheAlert(t *testing.T) {
 			t.Errorf("%s finds %v: %v", call.who, reply, err)
 		}
 	}
-	w.raises("scheduled-key-used ceph " + photos)
+	event := w.raises("scheduled-key-used ceph " + photos)[0].GetEvent()
+	if !strings.Contains(event.GetAction(), "Locate") {
+		t.Errorf("the action is %q", event.GetAction())
+	}
+	if detail := event.GetCause(); !strings.Contains(detail, `"photos"`) || strings.Contains(detail, "another key") {
+		t.Errorf("the detail is %q", detail)
+	}
 }

@@ -130,7 +130,9 @@ func (b *Backups) write(ctx context.Context, s *fsm.State, alone bool, w io.Writ
 	}
 	b.writing.Add(1)
 	defer b.writing.Add(-1)
-	m, err := backup.Write(untilDone{ctx, w}, b.source(ctx, s, alone))
+	source := b.source(ctx, s, alone)
+	source.Settings = b.collectSettings(ctx, s)
+	m, err := backup.Write(untilDone{ctx, w}, source)
 	return m, explained(err)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
 // lookupKeys bounds the keys in one question to a node.
@@ -57,7 +58,9 @@ type Caller struct {
 type UseGap struct {
 	Node fsm.NodeID // empty: any node
 	usage.Gap
-	Err error // of usage.GapUnreachable
+	Err error // the detail of usage.GapUnreachable or usage.GapRemoved
+
+	ledger ledgerEvidence // only in the gaps of one version
 }
 
 // Reason describes the gap. "It" is the node.
@@ -71,6 +74,9 @@ func (g UseGap) Reason() string {
 	case usage.GapUnreachable:
 		return whyUnanswered(cmp.Or(g.Err, control.ErrUnavailable)).Error()
 	case usage.GapRemoved:
+		if g.Err != nil {
+			return "it left the cluster on " + to + ", and " + g.Err.Error()
+		}
 		return "it left the cluster on " + to + ", and its usage log is only on its own disk"
 	case usage.GapRestored:
 		return "the cluster was restored on " + to + ", and a backup has no usage logs"
@@ -127,7 +133,8 @@ func callersOf(nodes []nodeSummary, since time.Time) map[usage.Version]VersionUs
 	for _, n := range nodes {
 		for _, l := range n.Lines {
 			id, action := identity{l.Of, l.Source.Principal, l.Source.Action}, fsm.Action(l.Source.Action)
-			if action.ServesTang() {
+			refusedWithoutLogin := action == dependence.Asked && id.who == ""
+			if action.ServesTang() || refusedWithoutLogin {
 				id.who = l.Source.Host
 			}
 			switch {
@@ -165,25 +172,35 @@ func hostOf(s usage.Source) netip.Addr {
 	return host.Unmap().WithZone("")
 }
 
-var errNoSummary = errors.New("it runs a release that keeps no usage summary; upgrade it, or see: conclave usage list")
+var (
+	errNoSummary        = errors.New("it runs a release that keeps no usage summary; upgrade it, or see: conclave usage list")
+	errNotHandedOver    = errors.New("no node that answers has its usage summary")
+	errEarlierForgotten = errors.New("the cluster no longer lists the nodes that left before it")
+)
 
-// nodeSummary is one node's answer to a lookup.
+// nodeSummary is one node's answer to a lookup. If it has an Origin, the node has left, and a member has answered for it.
 type nodeSummary struct {
 	node fsm.Node
 	usage.Found
 	err error
 }
 
-// lookup asks the summaries of all nodes but the witnesses, which never use a key.
+// lookup asks the summaries of all members but the witnesses, which never use a key, and those that former nodes handed over.
 func (u *Uses) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
-	all := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary { // each part has its own timeout
-		sum := nodeSummary{node: n}
-		for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
-			sum.err = u.lookupMore(ctx, &sum, q)
-		}
-		return sum
+	members := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary {
+		return u.lookupAt(ctx, n, q) // each part has its own timeout
 	})
-	return slices.DeleteFunc(all, func(n nodeSummary) bool { return n.node.Witness })
+	members = slices.DeleteFunc(members, func(n nodeSummary) bool { return n.node.Witness })
+	return append(members, u.lookupFormer(ctx, s, members, q)...)
+}
+
+// lookupAt asks one member.
+func (u *Uses) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
+	sum := nodeSummary{node: n}
+	for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
+		sum.err = u.lookupMore(ctx, &sum, q)
+	}
+	return sum
 }
 
 // lookupMore adds a node's answer about the next keys.
@@ -195,7 +212,7 @@ func (u *Uses) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup)
 	if err != nil {
 		return err
 	}
-	if a.Found == nil {
+	if a.Found == nil || a.Found.Origin != q.Origin {
 		return errNoSummary
 	}
 	for _, g := range sum.Gaps { // one that has closed meanwhile still concerns the earlier keys
@@ -217,7 +234,7 @@ func (u *Uses) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []U
 	}
 	for _, n := range nodes {
 		if n.err != nil {
-			all = append(all, UseGap{n.node.ID, usage.Gap{Cause: usage.GapUnreachable, To: u.plane.Now()}, n.err})
+			all = append(all, UseGap{Node: n.node.ID, Gap: usage.Gap{Cause: usage.GapUnreachable, To: u.plane.Now()}, Err: n.err})
 		}
 		for _, g := range n.Gaps {
 			if g.Cause == usage.GapIndexing || !g.To.Before(since) {
@@ -229,8 +246,10 @@ func (u *Uses) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []U
 		}
 		until(n.node.ID, usage.GapTruncated, n.node.Anchor.BrokenAt)
 	}
-	for _, n := range s.Cluster().Former {
-		until(n.ID, usage.GapRemoved, n.LeftAt)
+	for _, g := range removalGaps(s.Cluster().Former, nodes) {
+		if g.reaches(since) {
+			all = append(all, g)
+		}
 	}
 	until("", usage.GapRestored, s.Cluster().Unaccounted)
 	return all

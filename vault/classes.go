@@ -2,6 +2,7 @@ package vault
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -98,6 +99,11 @@ const maxEffects = 1000
 // the change keys may have been made.
 func (cs *Classes) Check(ctx context.Context, c policy.Principal, class fsm.Class, key fsm.KeyName) (fsm.ClassCheck, uint64, error) {
 	s, err := cs.plane.CurrentFor(ctx, c, fsm.CheckClass, fsm.Resource{})
+	if errors.Is(err, policy.ErrDenied) && key != "" { // a caller who may move the key must see what that does
+		if policy.Authorize(s, c, fsm.ActionOf(fsm.SetKeyClass{}), s.OfKey(key)) == nil {
+			err = nil
+		}
+	}
 	if err != nil {
 		return fsm.ClassCheck{}, 0, err
 	}

@@ -24,6 +24,12 @@ type VersionDependants struct {
 	Gaps          []UseGap
 	Earlier       []EarlierCaller
 	Remainder     Remainder
+	lastAsked     time.Time // by a caller who had the right and was refused
+
+	Finish    fsm.Finish
+	Finished  bool
+	SignOff   *fsm.SignOffRecord
+	LateWrite fsm.Time // see fsm.KeyVersion.WrittenAt
 
 	HeldBy       dependence.Obstacle
 	Certificates Unexpired
@@ -54,20 +60,21 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	d := VersionDependants{
 		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
 		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()), Earlier: earlierCallers(s, k, v.Version, record),
+		Finish: s.Schedule().Finish(k, v), SignOff: v.SignOff, LateWrite: v.WrittenAt,
 	}
-	d.LastUsed = d.Last()
-	for _, gap := range record.Gaps {
-		if !gap.reaches(v.CreatedAt.Time()) || (gap.Cause == usage.GapPublic && len(v.PublicKey) == 0) {
-			continue
+	told, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	used := d.Overflow
+	var asked usage.Tally
+	for _, c := range d.Callers {
+		if c.Action == dependence.Asked {
+			asked.Add(c.Tally)
+		} else {
+			used.Add(c.Tally)
 		}
-		if d.Gaps = append(d.Gaps, gap); !gap.Brief() && gap.To.After(d.RecordedSince) {
-			d.RecordedSince = gap.To
-		}
 	}
-	// The ledger is less exact, but it is replicated, so it knows of uses on a node that is gone.
-	if told, _ := s.Ledger().Record(k.ID).Version(v.Version); len(d.Gaps) > 0 && told.LastUsed.Time().After(d.LastUsed) {
-		d.LastUsed = told.LastUsed.Time()
-	}
+	d.LastUsed = used.Last
+	d.lastAsked = max(told.LastAsked, fsm.TimeOf(asked.Last)).Time()
+	d.addGaps(s, k, v, record)
 	for _, c := range k.Copies {
 		if c.Version == v.Version {
 			d.Copies = append(d.Copies, c)
@@ -79,33 +86,34 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	return d
 }
 
-// addAskers adds the callers who were refused a protected version during its waiting period. Their names come from the records of
-// misuse. If the reader may not see the latest one, or it was acknowledged, the ledger still has its time.
+// addAskers adds the refused callers whom the usage summaries lack. The records of misuse name those of a waiting period. If the
+// reader may not see the latest one, it is listed with its time alone.
 func (d *VersionDependants) addAskers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
-	told, _ := s.Ledger().Record(k.ID).Version(d.Version)
-	if told.LastAsked.IsZero() {
+	if d.lastAsked.IsZero() {
 		return
 	}
-	var (
-		askers []Caller
-		named  fsm.Time
-	)
-	if !d.Hidden {
-		for _, m := range misuse.Tried(s, reader, k.Name, d.Version) {
-			tally := usage.Tally{Count: m.Count, First: m.First.Time(), Last: m.Last.Time()}
-			askers, named = append(askers, Caller{Who: m.Who, Action: dependence.Asked, Tally: tally}), max(named, m.Last)
+	var askers []Caller
+	var named usage.Tally
+	listed := map[fsm.Actor]bool{}
+	for _, c := range d.Callers {
+		if c.Action == dependence.Asked {
+			listed[c.Who] = true
+			named.Add(c.Tally)
 		}
 	}
-	if told.LastAsked.After(named.Add(dependence.LedgerSkew)) {
-		askers = append(askers, Caller{Action: dependence.Asked, Tally: usage.Tally{Last: told.LastAsked.Time()}})
+	for _, m := range misuse.Tried(s, reader, k.Name, d.Version) {
+		if d.Hidden || listed[m.Who] {
+			continue
+		}
+		tally := usage.Tally{Count: m.Count, First: m.First.Time(), Last: m.Last.Time()}
+		askers = append(askers, Caller{Who: m.Who, Action: dependence.Asked, Tally: tally})
+		named.Add(tally)
+	}
+	if d.lastAsked.After(named.Last.Add(dependence.LedgerSkew)) {
+		askers = append(askers, Caller{Action: dependence.Asked, Tally: usage.Tally{Last: d.lastAsked}})
 	}
 	d.Callers = slices.Concat(askers, d.Callers)
 	slices.SortStableFunc(d.Callers, func(a, b Caller) int { return b.Last.Compare(a.Last) })
-}
-
-// reaches reports whether a gap may hide uses since a time. One that still lasts does, whatever the nodes' clocks say.
-func (g UseGap) reaches(since time.Time) bool {
-	return g.Cause == usage.GapUnreachable || g.Cause == usage.GapIndexing || !g.To.Before(since)
 }
 
 // obstacles lists what speaks against retiring a version that must have been idle since a time. The zero time means its whole life.
@@ -118,9 +126,9 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 	issuing, _ := s.Issuers().Signing(k.Name)
 	add(dependence.Current, d.Version >= k.Primary || d.State == fsm.StatePreActive || d.Version == issuing.Version)
 	add(dependence.Reserved, k.Name.Own())
-	add(dependence.Used, d.LastUsed.After(since))
+	add(dependence.Used, d.LastUsed.After(since) || d.lastAsked.After(since))
 	add(dependence.New, !since.IsZero() && k.VersionRecord(d.Version).CreatedAt.Time().After(since))
-	add(dependence.Gap, slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() && g.reaches(since) }))
+	add(dependence.Gap, d.mayHideUses(since))
 	add(d.HeldBy, d.HeldBy != "")
 	add(dependence.Certificates, d.Certificates.Count > 0)
 	add(dependence.CloudCopy, slices.ContainsFunc(d.Copies, func(c fsm.Copy) bool {
@@ -134,6 +142,6 @@ func (d *VersionDependants) hideNames() {
 	d.Hidden, d.VersionUse, d.Earlier = true, VersionUse{}, nil
 	d.Remainder.Callers = nil
 	for i, gap := range d.Gaps {
-		d.Gaps[i] = UseGap{Gap: gap.Gap}
+		d.Gaps[i] = gap.anonymous()
 	}
 }

@@ -94,7 +94,7 @@ func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, no
 	return all
 }
 
-// List answers for the keys that the caller may read. It names callers only to those who may list uses or the key's grants.
+// List answers for the keys that the caller may read. It names callers only as seesCallers allows.
 // It never looks at a decoy's mark, so neither the answer nor what is done with it tells a decoy from another key.
 func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
 	if err := q.validate(); err != nil {
@@ -124,7 +124,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 	for i := range keys.Keys {
 		k := &keys.Keys[i]
 		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
-		names := policy.Authorize(s, c, fsm.ReadUses, fsm.Resource{}) == nil || may(fsm.ReadGrants)
+		names := seesCallers(s, c, k)
 		certificates := unexpiredOf(s, k.Name, fsm.TimeOf(now))
 		remainders := remaindersOf(k, record)
 		for _, v := range chosen[i] {
@@ -135,6 +135,8 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			d := dependantsOf(s, k, v.KeyVersion, record)
 			d.Ends, d.Certificates = v.ends, certificates[v.Version]
 			d.Remainder = remainders[v.Version]
+			d.addLostWrites(s, k)
+			d.Finished = d.Finish.Reached(max(s.Time(), fsm.TimeOf(now)))
 			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
 			d.Obstacles = d.obstacles(s, k, idleSince)
 			if names {

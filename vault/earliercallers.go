@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
 // EarlierCaller has used only earlier versions of a key, for an operation that gets the current version unless it names
@@ -18,6 +19,7 @@ type EarlierCaller struct {
 // versionFromInput are the operations that need whichever version made their input.
 var versionFromInput = []fsm.Action{
 	fsm.OpDecrypt, fsm.OpVerify, fsm.OpVerifyMAC, fsm.OpDecapsulate, fsm.OpTangRecover, fsm.OpOpenFactor, fsm.OpOpenCredential,
+	dependence.Asked,
 }
 
 // earlierCallers lists them for a version that is current or will be. Those of the newest versions come first, and there

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 )
 
@@ -15,25 +16,20 @@ type Remainder struct {
 	Callers         []fsm.Actor // those signers, or the writers if there are more writes than rewraps
 }
 
-// writes are the operations whose results only the same version's secret opens or verifies. A rewrap is recorded as an
-// encryption by the version that it moves the value to.
-var writes = []fsm.Action{fsm.OpEncrypt, fsm.OpDataKey, fsm.OpEncryptPublic, fsm.OpEncapsulate, fsm.OpMAC}
-
 // remaindersOf returns the remainder of each version of a key.
 func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 	all := map[fsm.Version]Remainder{}
 	signedLater := map[fsm.Actor]bool{}
-	canWrite := slices.ContainsFunc(writes, func(op fsm.Action) bool { return keyops.Fits(op, k.Algorithm) })
 	for _, v := range slices.Backward(k.Versions) {
 		var r Remainder
 		var writers []fsm.Actor
 		use := record.Of(k.ID, v.Version)
-		if canWrite {
+		if canWrite(k) {
 			r.Writes = use.Overflow.Count // these uses have no action, so any of them may be a write
 		}
 		for _, c := range use.Callers {
 			switch {
-			case slices.Contains(writes, c.Action):
+			case slices.Contains(dependence.Writes, c.Action):
 				r.Writes += c.Count
 				writers = append(writers, c.Who)
 			case c.Action == fsm.OpRewrap:
@@ -54,4 +50,23 @@ func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 		all[v.Version] = r
 	}
 	return all
+}
+
+// addLostWrites counts the writes that a gap may hide. The ledger has the encryptions that nodes have settled, and of other uses only
+// the last time. If no write is known at all, such a use counts as one.
+func (d *VersionDependants) addLostWrites(s *fsm.State, k *fsm.Key) {
+	if !canWrite(k) || !slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() }) {
+		return
+	}
+	told, _ := s.Ledger().Record(k.ID).Version(d.Version)
+	if fsm.BoundsInvocations(k.Algorithm) {
+		d.Remainder.Writes = max(d.Remainder.Writes, told.Protected.Spent.Operations)
+	}
+	if !told.LastUsed.IsZero() {
+		d.Remainder.Writes = max(d.Remainder.Writes, 1)
+	}
+}
+
+func canWrite(k *fsm.Key) bool {
+	return slices.ContainsFunc(dependence.Writes, func(op fsm.Action) bool { return keyops.Fits(op, k.Algorithm) })
 }

@@ -2,37 +2,44 @@ package vault
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
-	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// One call of Replay ends after so many pages of the usage logs, or with so many lines.
-const (
-	replayPages = 50
-	replayLines = 2000
-)
+// replayLines ends a page of Replay before its next key.
+const replayLines = 2000
 
 // Replayed is a part of the past, summed up.
 type Replayed struct {
 	Lines      []UseLine
-	Grants     []string  // ids of those through which a use went
+	Grants     []string  // ids of those through which a use went, or may have
 	Needs      fsm.Needs // of the change
 	Unanswered []Unanswered
 	Next       string // empty: there is no more
 	Index      uint64
 	// CountedSince is set if the counts include uses from before the time that was asked for, back to this one.
 	CountedSince time.Time
+
+	// FromSummary is false for a page from the logs alone, which lacks the fields below.
+	FromSummary   bool
+	Gaps          []ReplayGap
+	UnknownGrants []string // ids of the grants whose uses a gap may hide
+}
+
+// replayQuery is an authorised call of Replay.
+type replayQuery struct {
+	UseFilter
+	now     *fsm.State
+	then    *fsm.State  // after the change; nil if there is none
+	changed []fsm.Scope // if set, the change affects no other keys
+	sees    func(fsm.Resource) bool
 }
 
 // UseLine counts uses that differ only in their time.
@@ -60,85 +67,71 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 		return out, err
 	}
 	var cmd fsm.Command
-	on := now.OfKey(f.Key)
 	if change != nil {
 		if cmd, err = change(now); err != nil {
 			return out, err
 		}
-		on = now.Concerned(cmd)
 	}
-	refusal := policy.Authorize(now, c, fsm.ReadUses, fsm.Resource{})
-	sees := func(on fsm.Resource) bool {
-		return refusal == nil || policy.Authorize(now, c, fsm.ReadGrants, fsm.Resource{Name: on.Name, Key: on.Key, Scopes: on.Scopes}) == nil
+	q := replayQuery{UseFilter: f, now: now}
+	if err := q.authorize(c, cmd); err != nil {
+		return out, err
 	}
-	if !sees(on) || f.Key != "" && !sees(now.OfKey(f.Key)) {
-		return out, refusal
-	}
-	var then *fsm.State
+	var needs fsm.Needs
 	if cmd != nil {
-		if then, out.Needs, err = try(ctx, u.plane, now, c, cmd); err != nil {
+		q.Summary = false
+		if q.then, needs, err = try(ctx, u.plane, now, c, cmd); err != nil {
 			return out, err
 		}
+	}
+	if _, ofGrants := cmd.(fsm.ChangeGrants); ofGrants {
+		q.changed = now.Concerned(cmd).Scopes
 	}
 	policy.Note(ctx, fsm.ReadUses)
-	fromLogs := func() (Replayed, error) { return u.replayLogs(ctx, f, token, now, then, sees) }
-	if f.Summary && cmd == nil && token == "" {
-		return u.sumUp(ctx, f, fromLogs)
+	if q.Summary && f.Key == "" {
+		return out, errSummaryNeedsKey
 	}
-	replayed, err := fromLogs()
-	replayed.Needs = out.Needs
-	return replayed, err
+	if f.Key != "" && f.Prefix != "" {
+		return out, fmt.Errorf("%w: give either a key or a prefix", control.ErrInvalid)
+	}
+	if _, err := u.query(f, 0); err != nil {
+		return out, err
+	}
+	if token == "" || strings.HasPrefix(token, keyTokenPrefix) {
+		out, err = u.replaySummaries(ctx, q, token)
+	} else {
+		out, err = u.replayLogs(ctx, q, token)
+	}
+	if q.reader != nil && f.Key == "" && token == "" {
+		usesReader{now, c}.markHidden(&out, f.Prefix)
+	}
+	out.Needs = needs
+	out.Index = now.Applied()
+	return out, err
 }
 
-// replayLogs reads the next pages of the logs. then is the state after the change; nil if there is none.
-func (u *Uses) replayLogs(
-	ctx context.Context, f UseFilter, token string, now, then *fsm.State, sees func(fsm.Resource) bool,
-) (out Replayed, _ error) {
-	f.Outcomes = []usage.Outcome{usage.Done, usage.NotVerified}
-	lines, used := map[UseKind]UseLine{}, map[*fsm.Grant]bool{}
-	for range replayPages {
-		page, err := u.list(ctx, f, token, control.MaxPage)
-		if err != nil {
-			return out, err
-		}
-		out.Unanswered = withHoles(out.Unanswered, page)
-		for _, use := range page.Uses {
-			if !sees(now.OfKey(fsm.KeyName(use.Key))) {
-				continue
-			}
-			if kind, counts := use.replay(now, then, func(g *fsm.Grant) { used[g] = true }); counts {
-				lines[kind] = UseLine{kind, lines[kind].Count + use.Uses(), use.Time}
-			}
-		}
-		if token = page.Next; token == "" || len(lines) >= replayLines {
-			break
-		}
+// authorize decides whether a caller may ask, and sets which keys they hear of. cmd is the change to try, or nil.
+func (q *replayQuery) authorize(c policy.Principal, cmd fsm.Command) error {
+	refusal := policy.Authorize(q.now, c, fsm.ReadUses, fsm.Resource{})
+	_, ofGrants := cmd.(fsm.ChangeGrants)
+	q.sees = func(on fsm.Resource) bool {
+		on = fsm.Resource{Name: on.Name, Key: on.Key, Scopes: on.Scopes}
+		may := func(a fsm.Action) bool { return policy.Authorize(q.now, c, a, on) == nil }
+		return refusal == nil || may(fsm.ReadGrants) || (ofGrants && may(fsm.ActionGrant))
 	}
-	for g := range used {
-		out.Grants = append(out.Grants, g.ID())
+	seesKey := q.sees(q.now.OfKey(q.Key))
+	switch {
+	case cmd == nil && seesKey:
+		return nil
+	case cmd == nil:
+		reader := usesReader{q.now, c}
+		q.reader = &c
+		q.sees = reader.sees
+		return reader.authorize(q.Key, refusal)
+	case q.sees(q.now.Concerned(cmd)) && (q.Key == "" || seesKey):
+		return nil
 	}
-	out.Lines = byFrequency(lines)
-	out.Next, out.Index = token, now.Applied()
-	return out, nil
+	return fmt.Errorf("%w; to preview a change, a grant of %s on its path is enough", refusal, fsm.ReadGrants)
 }
-
-// withHoles adds what a page lacks to what earlier ones did. Else a right that was used while a log was full would pass for unused.
-func withHoles(all []Unanswered, page UsePage) []Unanswered {
-	more := page.Unanswered
-	for _, use := range page.Uses {
-		if use.Kind == usage.KindGap || use.Kind == usage.KindLost || use.Count != 0 && use.KeyID == "" {
-			more = append(more, Unanswered{use.Node, errHole})
-		}
-	}
-	for _, u := range more {
-		if !slices.ContainsFunc(all, func(had Unanswered) bool { return had.Node == u.Node && had.Err.Error() == u.Err.Error() }) {
-			all = append(all, u)
-		}
-	}
-	return all
-}
-
-var errHole = errors.New("some were not recorded, because its usage log or its disk was full; conclave usage list says when")
 
 // Tried is what a change of a key would lead to.
 type Tried struct {
@@ -182,30 +175,8 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 
 // try returns the state that a change would lead to. The caller need not have the right to make it.
 func try(ctx context.Context, plane *control.Plane, s *fsm.State, c policy.Principal, cmd fsm.Command) (*fsm.State, fsm.Needs, error) {
-	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: fsm.RequestID(warrant.NewRequestID(time.Now())), Time: plane.Clock.Stamp(ctx)})
+	now := plane.Clock.Stamp(ctx)
+	id := fsm.RequestID(warrant.NewRequestID(now.Time())) // by this machine's clock, it could have expired already
+	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: id, Time: now})
 	return then, needs, control.Refusal(r)
-}
-
-// replay says whether a use counts: it was made by a client, and, if there is a state after a change, only that one refuses it.
-func (use Use) replay(now, then *fsm.State, through func(*fsm.Grant)) (UseKind, bool) {
-	from, _ := netip.ParseAddrPort(use.Address)
-	kind := UseKind{Who: fsm.Actor(use.Principal), Action: fsm.Action(use.Action), Key: fsm.KeyName(use.Key), From: from.Addr().Unmap().WithZone(""), Node: use.Node}
-	if use.Count != 0 && use.KeyID == "" { // a summary of many keys: see withHoles
-		return kind, false
-	}
-	if use.Kind != usage.KindUse || use.Outcome != usage.Done && use.Outcome != usage.NotVerified {
-		return kind, false
-	}
-	if !kind.Action.Deed().Grantable() { // no change of grants refuses it, but a node serves Tang for the client at this address
-		return kind, then == nil && kind.Action.ServesTang()
-	}
-	past := access.Past{
-		Call: policy.Call{From: kind.From, At: fsm.TimeOf(use.Time)}, Who: kind.Who, Action: kind.Action, Key: kind.Key, Factor: strings.Contains(use.Factors, policy.FactorSecond),
-	}
-	before := past.Replay(now, through)
-	if then == nil {
-		return kind, true
-	}
-	kind.Node, kind.Refused = "", past.Replay(then, func(*fsm.Grant) {})
-	return kind, kind.Refused != "" && (before == "" || strings.HasPrefix(before, "perhaps") && before != kind.Refused)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/issuer"
 )
 
 const (
@@ -31,7 +32,11 @@ const (
 type scheduler struct {
 	plane    *control.Plane
 	keys     *Keys
+	issuers  *issuer.Keeper
 	deferred deferred
+
+	outages  outages
+	unsealed uint64 // the index of the latest unseal that it has seen
 }
 
 // deferred remembers, on a leader, what was refused and when to try it again. Only the scheduler and its workers touch it.
@@ -81,9 +86,11 @@ func (d *deferred) tidy() {
 func (sc *scheduler) run(ctx context.Context) error {
 	tick := time.NewTicker(lookForDue)
 	defer tick.Stop()
+	sc.outages.down = fsm.TimeOf(sc.plane.Now())
 	for {
 		select {
 		case <-tick.C:
+			sc.outages.watch(sc.plane.State(), fsm.TimeOf(sc.plane.Now()))
 			for sc.executeDue(ctx) {
 			}
 		case <-ctx.Done():
@@ -95,12 +102,21 @@ func (sc *scheduler) run(ctx context.Context) error {
 // executeDue proposes what is due and reports whether there may be more of it at once. Each proposal carries date and revision, so it
 // does no harm if an earlier leader's is still on its way: the state machine takes the first and refuses the other.
 func (sc *scheduler) executeDue(ctx context.Context) bool {
-	if !sc.plane.Leads() || !sc.anythingDue(fsm.TimeOf(sc.plane.Now().Add(control.ClockTolerance))) || sc.plane.ReadyToLead(ctx) != nil || sc.plane.Clock.Fit(ctx) != nil {
+	now := fsm.TimeOf(sc.plane.Now())
+	if !sc.plane.Leads() {
+		return false
+	}
+	if _, unreported := sc.outages.last(sc.plane.State(), now); !unreported && !sc.anythingDue(now.Add(control.ClockTolerance)) {
+		return false
+	}
+	if sc.plane.ReadyToLead(ctx) != nil || sc.plane.Clock.Fit(ctx) != nil || sc.outages.report(ctx, sc.plane) != nil {
 		return false
 	}
 	sc.deferred.tidy()
 	s := sc.plane.State()
-	work := onePerObject(s.Schedule().Due(sc.plane.Clock.Stamp(ctx), dueBatch, sc.deferred.skip))
+	sc.retryAfterUnseal(s)
+	waits := func(d fsm.Due) bool { return sc.deferred.skip(d) || s.Schedule().AwaitsRotation(d) }
+	work := onePerObject(s.Schedule().Due(sc.plane.Clock.Stamp(ctx), dueBatch, waits))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(dueWorkers)
 	for _, d := range work {
@@ -108,6 +124,16 @@ func (sc *scheduler) executeDue(ctx context.Context) bool {
 	}
 	// An error is leadership that ended or this node that stops: whoever leads next goes on.
 	return g.Wait() == nil && len(work) > 0 && ctx.Err() == nil
+}
+
+// retryAfterUnseal ends all pauses when a node has been unsealed, because rotations may have waited for that.
+func (sc *scheduler) retryAfterUnseal(s *fsm.State) {
+	for _, n := range s.Nodes() {
+		if n.OpenedAt > sc.unsealed {
+			sc.unsealed = n.OpenedAt
+			sc.deferred.all = nil // no worker is running
+		}
+	}
 }
 
 // anythingDue costs the same however much the catalog holds.
@@ -139,13 +165,18 @@ func (sc *scheduler) execute(ctx context.Context, s *fsm.State, d fsm.Due) error
 			return nil
 		}
 	}
-	if d.Kind == fsm.DueRotate || d.Kind == fsm.DueUses {
-		m, err := sc.rotationMaterial(ctx, s, d)
-		if err != nil {
-			sc.putOff(ctx, d, err)
-			return nil
-		}
-		c.Material = m
+	var err error
+	switch d.Kind {
+	case fsm.DueRotate, fsm.DueUses:
+		c.Material, err = sc.rotationMaterial(ctx, s, d)
+	case fsm.DueRenew:
+		c, err = sc.renewal(ctx, s, d)
+	case fsm.DueActivate:
+		err = sc.mayTakeOver(ctx, s, d)
+	}
+	if err != nil {
+		sc.putOff(ctx, d, err)
+		return nil
 	}
 	if err := sc.plane.CollectUses(ctx, c); err != nil { // a destruction cannot be undone, so it waits for a node that may know of a caller
 		sc.putOff(ctx, d, err)
@@ -181,22 +212,28 @@ func (sc *scheduler) rotationMaterial(ctx context.Context, s *fsm.State, d fsm.D
 		return fsm.Material{}, fmt.Errorf("%w: there is no key %q", guard.ErrNotFound, d.Subject)
 	}
 	q := generateQuery{Key: k.Name, Version: k.Versions[len(k.Versions)-1].Version + 1}
-	m, err := sc.keys.generateNext(ctx, q)
-	if err == nil {
-		return m, nil
+	return onAnyNode(ctx, sc.plane, kindGenerate, q, sc.keys.generateNext)
+}
+
+// onAnyNode answers a question on this node. If that fails, as when it is sealed or drained, it asks the others in turn.
+func onAnyNode[Q, A any](
+	ctx context.Context, plane *control.Plane, kind string, q Q, here func(context.Context, Q) (A, error),
+) (A, error) {
+	answer, failed := here(ctx, q)
+	if failed == nil {
+		return answer, nil
 	}
-	failed := err
-	for _, n := range s.Nodes() {
-		if n.ID == sc.plane.Node || n.DrainedAt != 0 {
+	for _, n := range plane.State().Nodes() {
+		if n.ID == plane.Node || n.DrainedAt != 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, sc.plane.AskTimeout())
-		m, err := control.Ask[fsm.Material](ctx, sc.plane, n.ID, kindGenerate, q)
+		ctx, cancel := context.WithTimeout(ctx, plane.AskTimeout())
+		answer, err := control.Ask[A](ctx, plane, n.ID, kind, q)
 		cancel()
 		if err == nil {
-			return m, nil
+			return answer, nil
 		}
 		failed = errors.Join(failed, fmt.Errorf("node %s: %w", n.ID, err))
 	}
-	return fsm.Material{}, failed
+	return answer, failed
 }

@@ -34,9 +34,13 @@ type UseFilter struct {
 	Node  fsm.NodeID  // whose usage log; empty: every node's
 	Key   fsm.KeyName // empty: of every key
 	Since time.Time
+	// Prefix limits Replay to the keys whose names begin with it.
+	Prefix string
 	// Summary asks for the totals of Key from the nodes' summaries. While a node has none, the logs answer as they do without it.
 	Summary bool
 	usage.Filter
+
+	reader *policy.Principal // set for a usesReader
 }
 
 // Use is one use of a key, with the node that did it.
@@ -67,9 +71,14 @@ type stretch struct {
 }
 
 // List returns single uses of keys and refusals, or reads, from the nodes' usage logs, the oldest first by their clocks. A node that does not answer is passed over, and named;
-// if it is the only one that is asked, its error is returned.
+// if it is the only one that is asked, its error is returned. A caller with key.usage gets only the records of those keys.
 func (u *Uses) List(ctx context.Context, c policy.Principal, f UseFilter, token string, limit int) (UsePage, error) {
-	if err := u.plane.Authorize(ctx, c, fsm.ReadUses, fsm.Resource{}); err != nil {
+	err := u.plane.Authorize(ctx, c, fsm.ReadUses, fsm.Resource{})
+	if errors.Is(err, policy.ErrDenied) && !f.Reads { // a refusal has brought the state up to date
+		f.reader = &c
+		err = usesReader{u.plane.State(), c}.authorize(f.Key, err)
+	}
+	if err != nil {
 		return UsePage{}, err
 	}
 	if f.Summary && token == "" {
@@ -105,7 +114,7 @@ func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (
 		}
 		q := q
 		q.From, q.End = at.next, at.end
-		p, err := control.Ask[usage.Page](ctx, u.plane, n.ID, kindUses, q)
+		p, err := u.ask(ctx, n.ID, q, f.reader)
 		p.Entries = slices.DeleteFunc(p.Entries, func(e usage.Entry) bool { return !f.PassesVersion(&e) }) // release 0.4 ignores it
 		return stretch{n.ID, p, err}
 	})
@@ -267,6 +276,7 @@ func CheckUseFilter(f UseFilter) error {
 func (u *Uses) Log() *usage.Log { return u.usage }
 
 func (u *Uses) answerPeers() {
+	control.HandleClient(u.plane, kindReaderUses, u.answerReader)
 	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usage.Query) (usage.Page, error) {
 		if q.Lookup != nil {
 			found, err := u.usage.Lookup(ctx, *q.Lookup)

@@ -1,26 +1,21 @@
 package vault
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"time"
 
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// exactRecords is how many records of each log are read so that counts begin exactly at the time that was asked for.
-const exactRecords = 10_000
+var errSummaryNeedsKey = fmt.Errorf("%w: a summary is of one key; name it", control.ErrInvalid)
 
 // summaries asks the nodes about a filter's key. It returns no nodes if the logs know more, because a node has no summary yet.
 func (u *Uses) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (nodes []nodeSummary, missing []Unanswered, _ error) {
 	if f.Key == "" {
-		return nil, nil, fmt.Errorf("%w: a summary is of one key; name it", control.ErrInvalid)
+		return nil, nil, errSummaryNeedsKey
 	}
 	key, err := u.query(f, 0)
 	if err != nil {
@@ -63,52 +58,4 @@ func (u *Uses) totals(ctx context.Context, f UseFilter, limit int) (UsePage, err
 	}
 	slices.SortStableFunc(out.Uses, func(a, b Use) int { return a.Time.Compare(b.Time) })
 	return out, nil
-}
-
-// sumUp answers Replay from the summaries. It calls fromLogs if a node has none, or if that is cheap and gives a more exact answer.
-func (u *Uses) sumUp(ctx context.Context, f UseFilter, fromLogs func() (Replayed, error)) (Replayed, error) {
-	nodes, missing, err := u.summaries(ctx, f, usage.Lookup{})
-	if err != nil {
-		return Replayed{}, err
-	}
-	if nodes == nil {
-		return fromLogs()
-	}
-	var counted usage.Tally
-	lines, short := map[UseKind]UseLine{}, len(missing) == 0
-	for _, n := range nodes {
-		var overflow usage.Tally
-		for _, l := range n.Lines {
-			kind := UseKind{Who: fsm.Actor(l.Source.Principal), Action: fsm.Action(l.Source.Action), Key: f.Key}
-			kind.From, kind.Node = hostOf(l.Source), n.node.ID
-			switch {
-			case l.Source.Outcome == usage.Public, f.Version != 0 && f.Version != l.Of.Version:
-			case l.Source.Overflow():
-				overflow.Add(l.Recent)
-			case kind.Action.Deed().Grantable(), kind.Action.ServesTang():
-				sum := usage.Tally{Count: lines[kind].Count, Last: lines[kind].Last}
-				sum.Add(l.Recent)
-				counted.Add(l.Recent)
-				lines[kind] = UseLine{kind, sum.Count, sum.Last}
-			}
-		}
-		if short = short && n.Records <= exactRecords; overflow.Count > 0 {
-			missing = append(missing, Unanswered{n.node.ID, fmt.Errorf("its summary has no room for the callers of %d more uses, "+
-				"the last on %s; conclave usage list names them", overflow.Count, overflow.Last.Format(time.RFC3339))})
-		}
-	}
-	out := Replayed{Lines: byFrequency(lines), Unanswered: missing, Index: u.plane.State().Applied()}
-	if counted.First.Before(f.Since) {
-		out.CountedSince = counted.First
-	}
-	if short && (!out.CountedSince.IsZero() || len(missing) > 0) {
-		if exact, err := fromLogs(); err == nil && len(exact.Unanswered) == 0 && exact.Next == "" {
-			return exact, nil
-		}
-	}
-	return out, nil
-}
-
-func byFrequency(lines map[UseKind]UseLine) []UseLine {
-	return slices.SortedFunc(maps.Values(lines), func(a, b UseLine) int { return cmp.Compare(b.Count, a.Count) })
 }

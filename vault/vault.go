@@ -18,9 +18,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/access"
@@ -90,10 +92,16 @@ type Config struct {
 	// Forwarded: see guard.Config. SyslogTrouble says which receivers are behind. Both are nil on a node without receivers.
 	Forwarded     func(ctx context.Context, class string, end uint64) error
 	SyslogTrouble func() string
+	// CheckHost checks this node's machine and settings. It may be nil.
+	CheckHost func() []members.HostCheck
+	// Settings are this node's, without secrets, for backups. They may be nil.
+	Settings backup.Settings
 	// BackedUp is called after a client has taken a backup. It may be nil.
 	BackedUp func()
 	// Alerts are those that this node has raised; nil: nobody watches.
 	Alerts func() []alert.Alert
+	// Dates are this node's own entries of the calendar; nil: it has none.
+	Dates func() calendar.NodeDates
 	// Erase returns when nothing on this node's disk or in its token opens a state or an entry from before the index through. It waits until that index is applied and a roll of
 	// the storage key is due, and tries again what fails. It is safe for concurrent callers, who share one roll. Erased is the Through of the last roll, and why a later one has
 	// failed so far. Both are nil where no log rests on a disk.
@@ -145,6 +153,8 @@ type Vault struct {
 	Backups      *Backups
 	Minutes      *Minutes
 	Misuse       *misuse.Monitor
+	Calendar     *calendar.Lister
+	Calls        *calendar.Calls
 
 	Authority *Authority
 
@@ -153,6 +163,8 @@ type Vault struct {
 	graces  *graces
 	due     *scheduler
 	eraser  *eraser
+
+	handovers *handovers
 }
 
 // New makes a vault and hooks it to its replica; call it before raft starts.
@@ -203,16 +215,21 @@ func New(cfg Config) (*Vault, error) {
 	if cfg.LogsTrouble == nil {
 		cfg.LogsTrouble = cfg.Usage.Trouble
 	}
+	v.Calendar = calendar.NewLister(v.Control, cfg.Dates)
+	v.Calls = calendar.NewCalls(v.Control)
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
 		AnchorTrouble: v.anchors.trouble,
 		TangAddr:      cfg.TangAddr,
+		CheckHost:     cfg.CheckHost,
+		Calls:         v.Calls,
 		Datacenter:    cfg.Datacenter,
 		Authority:     func(ctx context.Context) (*pki.Authority, error) { return v.Authority.forClients(ctx) },
 	})
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp
+	v.Backups.offerSettings(cfg.Settings)
 	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
 	v.Objects = objects.New(objects.Config{
@@ -228,15 +245,16 @@ func New(cfg Config) (*Vault, error) {
 	v.Issuers = issuer.New(v.Control, g, v.Record)
 	v.Wallets = wallet.New(v.Control, g)
 	v.Backups.wallets, v.Backups.own = v.Wallets, cfg.Backups
-	v.Misuse = misuse.New(v.Control)
+	v.Misuse = misuse.New(v.Control, cfg.Usage)
 	v.Control.OnCollectUses(func(ctx context.Context, k *fsm.Key) error {
 		return errors.Join(v.Misuse.ReportAsked(ctx), g.ReportUses(ctx, k, v.Control.Tell))
 	})
 	v.Classes = &Classes{plane: v.Control}
 	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
+	v.handovers = &handovers{plane: v.Control, uses: v.Uses}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
 	v.Dependants = &Dependants{plane: v.Control, keys: v.Keys, uses: v.Uses, access: v.Access}
-	v.due = &scheduler{plane: v.Control, keys: v.Keys}
+	v.due = &scheduler{plane: v.Control, keys: v.Keys, issuers: v.Issuers}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {
 		return nil, fmt.Errorf("this node's identity key: %w", err)
@@ -245,8 +263,10 @@ func New(cfg Config) (*Vault, error) {
 		identity: identity, apiNames: cfg.APINames, plane: v.Control, keys: v.Keys, guard: g, seal: v.Seal, passing: cfg.Passing,
 	}
 	v.Keys.answerPeers()
+	v.due.answerPeers()
 	v.Authority.answerPeers()
 	v.Uses.answerPeers()
+	v.handovers.answerPeers()
 	v.anchors.answerPeers()
 	return v, nil
 }
@@ -257,6 +277,8 @@ func (v *Vault) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return v.Control.Run(ctx, v.react) })
 	g.Go(func() error { return v.Misuse.Run(ctx) })
+	g.Go(func() error { return v.Calls.Run(ctx) })
+	g.Go(func() error { return v.handovers.run(ctx) })
 	for _, run := range []func(context.Context) error{v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.anchors.run} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -50,6 +50,15 @@ func CheckBolt(path string) (older bool, err error) {
 	return older, nil
 }
 
+// boltFirstPages is the size of a new file. bbolt writes these pages outside a transaction, so a power cut can tear them.
+const boltFirstPages = 4
+
+// BoltUnused reports whether a file is too small for any transaction to have been committed in it.
+func BoltUnused(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Size() <= int64(boltFirstPages*os.Getpagesize())
+}
+
 // lockFile waits for bbolt's lock: nobody writes meanwhile. It goes with the descriptor.
 func lockFile(f *os.File) error {
 	for end := time.Now().Add(lockWait); ; time.Sleep(lockWait / 20) {

@@ -35,26 +35,39 @@ func readBindingKeys(path string) (bindingKeys, error) {
 	return parseBindingKeys(file)
 }
 
+// firstFields returns at most n words of a line, so that a line of millions of words takes no memory for each.
+func firstFields(line string, n int) (fields []string) {
+	for field := range strings.FieldsSeq(line) {
+		fields = append(fields, field)
+		if len(fields) == n {
+			break
+		}
+	}
+	return fields
+}
+
 // parseBindingKeys reads lines of the form "ID KEY". Its errors quote nothing, because a key may be in the wrong column.
 func parseBindingKeys(file []byte) (bindingKeys, error) {
 	keys := bindingKeys{}
-	for i, line := range strings.Split(string(textfile.Text(file)), "\n") {
+	number := 0
+	for line := range strings.Lines(string(textfile.Text(file))) {
+		number++
 		line, _, _ = strings.Cut(line, "#")
-		fields := strings.Fields(line)
+		fields := firstFields(line, 3)
 		if len(fields) == 0 {
 			continue
 		}
 		if len(fields) != 2 {
-			return nil, fmt.Errorf("line %d: write an ID, a space and a key", i+1)
+			return nil, fmt.Errorf("line %d: write an ID, a space and a key", number)
 		}
 		key, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(fields[1], "="))
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("line %d: the key is not in base64url, which has - and _ instead of + and /", i+1)
+			return nil, fmt.Errorf("line %d: the key is not in base64url, which has - and _ instead of + and /", number)
 		case len(key) < minBindingKey:
-			return nil, fmt.Errorf("line %d: the key has %d bytes, and needs at least %d", i+1, len(key), minBindingKey)
+			return nil, fmt.Errorf("line %d: the key has %d bytes, and needs at least %d", number, len(key), minBindingKey)
 		case keys[fields[0]] != nil:
-			return nil, fmt.Errorf("line %d: an earlier line has the same ID", i+1)
+			return nil, fmt.Errorf("line %d: an earlier line has the same ID", number)
 		}
 		keys[fields[0]] = key
 	}

@@ -43,18 +43,23 @@ func BenchmarkReads(b *testing.B) {
 				b.Run(fmt.Sprintf("%d/%s/%s", keys, group.name, strings.ReplaceAll(line, "/", ":")), func(b *testing.B) {
 					first, least := r.measure(b, line, group.runs*b.N)
 					costs[line] = least
-					b.ReportMetric(0, "ns/op")
-					b.ReportMetric(least.Seconds()*1000, "cpu-ms")
-					b.ReportMetric(first.Seconds()*1000, "first-cpu-ms")
-					for unit, base := range map[string]time.Duration{"growth": before[line], "exports": costs["export"]} {
-						if base > 0 {
-							b.ReportMetric(float64(least)/float64(base), unit)
-						}
-					}
+					reportRead(b, first, least, before[line], costs["export"])
 				})
 			}
 		}
 		before = costs
+	}
+}
+
+// reportRead reports the cost of a read, and its ratios to those that were measured: of the smaller node, and of an export.
+func reportRead(b *testing.B, first, least, smaller, export time.Duration) {
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(least.Seconds()*1000, "cpu-ms")
+	b.ReportMetric(first.Seconds()*1000, "first-cpu-ms")
+	for unit, base := range map[string]time.Duration{"growth": smaller, "exports": export} {
+		if base > 0 {
+			b.ReportMetric(float64(least)/float64(base), unit)
+		}
 	}
 }
 
@@ -64,7 +69,9 @@ func TestTheMeasuredReadsSucceed(t *testing.T) {
 		t.Skip("it runs more than a hundred commands")
 	}
 	r := newReadBench(t)
-	for _, line := range slices.Concat(smallReads, searches, wholeReads) {
+	r.addKey()
+	r.useEveryKey(t)
+	for _, line := range slices.Concat(smallReads, searches, wholeReads, busyReads) {
 		r.measure(t, line, 1)
 	}
 }

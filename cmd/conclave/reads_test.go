@@ -42,6 +42,7 @@ var (
 	searches = []string{
 		"grant list", "status -o json", "key list --class critical", "key list --label team=none", "key dependants --old",
 		"log list --action key.suspend", "who-can encrypt *", "/keys?q=nothing", "/keys?sort=-last-used",
+		"report calendar", "/calendar",
 		"/log.csv?action=key.suspend", // the whole log exceeds the limits of a download
 	}
 	// wholeReads have an answer that covers the catalog or the log.
@@ -69,6 +70,7 @@ var unmeasured = []string{
 	"files", "grant remove", "grant rollback", "group add", "group remove", "health", "hsm change-pin", "hsm init",
 	"hsm probe", "hsm seal", "init", "join", "key activate", "key cancel-destroy", "key create", "key deactivate",
 	"key destroy", "key export", "key import", "key import-key create", "key limit", "key release", "key resume",
+	"bulk sign-off", "key reopen", "key sign-off",
 	"key revoke", "key rotate", "key set-class", "key set-primary", "key suspend", "key update", "key wrap-for-import",
 	"kmip client", "kmip create", "kmip hide", "kmip import", "kmip rename", "kmip restore", "kmip rotate", "kms-plugin",
 	"level raise", "lockdown lift", "lockdown start", "log-key", "login", "logout", "mac", "migrate", "node drain",
@@ -79,6 +81,7 @@ var unmeasured = []string{
 	"token renew", "token revoke", "unseal", "usage verify", "verify", "verify-mac", "version", "wallet check",
 	"wallet create", "wallet import", "wallet recover", "wallet release", "wallet rescue", "wallet set-address-list",
 	"wallet set-rules", "wallet sign", "watch", "/login", "/login/factor", "/login/callback", "/remedy",
+	"/sign-off", "/withdraw-sign-off",
 }
 
 func TestEveryReadIsInTheBenchmark(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
-// TestTheGuidePassesThePCIReport cannot wait 90 days. It sees that the retirement and the destruction hold back, and then forces them.
+// TestTheGuidePassesThePCIReport cannot wait 90 days. It sees that the destruction holds back, and then forces it.
 func TestTheGuidePassesThePCIReport(t *testing.T) {
 	t.Parallel()
 	receiver, c := newRsyslog(t), unplanned(t)
@@ -39,25 +39,19 @@ func TestTheGuidePassesThePCIReport(t *testing.T) {
 	code := authenticator(t, admin.revealing().field(t, "secret", b.Args("factor enrol")...))
 	admin.input(code).ok(t, b.Args("factor verify")...)
 	p.sees(b, "key dependants", `billing`)
-	p.until(b, "bulk retire")
-	retire := b.Command("bulk retire")
-	admin.ok(t, manualtest.Split(retire)...)
+	p.sees(b, "key sign-off", `would be signed off`, `billing`)
+	admin.ok(t, "bulk", "retire", "--prefix", "cards/", "--finished", "--reason", "too early", "--yes")
 	if err := firstVersionIs("active"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, time.Minute, "the idle version is retired", func() error {
-		admin.ok(t, manualtest.Split(retire, "90d", "5s")...)
-		return firstVersionIs("deactivated")
-	})
-	if err := admin.ok(t, "key", "show", "cards/pan").has("recipient period ends"); err != nil {
-		t.Error(err)
+	p.sees(b, "bulk retire", `version 1 deactivated`)
+	p.sees(b, "bulk retire", `protects it as in use until`)
+	if err := firstVersionIs("deactivated"); err != nil {
+		t.Fatal(err)
 	}
-	p.until(b, "key destroy")
-	destroy := b.Args("key destroy")
-	admin.refuses(t, 8, "--override-in-use", destroy...)
-	admin.ok(t, append(destroy, "--override-in-use")...)
+	admin.ok(t, "key", "destroy", "cards/pan", "--version", "1", "--reason", "re-encrypted", "--override-in-use")
 	p.who("billing").ok(t, "decrypt", "cards/pan", "message.enc", "--out", "message.dec")
-	p.sees(b, "key history", `rotate`, `deactivate`, `destroy`)
+	p.sees(b, "key history", `rotate`, `sign-off`, `deactivate`, `destroy`)
 	p.sees(b, "report compliance", `^3\.7\.4 +checked part met`, `^7\.2\.4 +checked part met`)
 
 	var signed struct {

@@ -281,6 +281,9 @@ func refusals(t testing.TB, n *member) (log refusalLog) {
 	}
 	log.size = len(b)
 	for line := range strings.Lines(string(b)) {
+		if !strings.HasSuffix(line, "\n") { // the node is still writing it
+			break
+		}
 		fields := map[string]string{}
 		for _, f := range logField.FindAllStringSubmatch(line, -1) {
 			value := f[2]

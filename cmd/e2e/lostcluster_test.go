@@ -126,7 +126,7 @@ func TestAllIsLost(t *testing.T) {
 	}
 
 	backup := filepath.Join(c.admin.dir, "nightly.backup")
-	g := c.guided(t, manualtest.Excerpt(t, "recovery.md#cluster-lost", "", "restore"), "nightly.backup", backup)
+	g := c.guided(t, manualtest.Excerpt(t, "recovery.md#cluster-lost", "", "restore"), "nightly.backup", backup, "collected/", kept)
 	c.admin.ok(t, g.by("operator", g.line("conclave backup verify"))...)
 	first, flags := c.bareMachine(t, "m1")
 	g.command = append(g.by("operator", g.line("conclave restore")), flags...)
@@ -141,6 +141,11 @@ func TestAllIsLost(t *testing.T) {
 	g.rebuilds(first, "m2", "m3")
 	if log := string(read(t, filepath.Join(g.dir, "recovery.log"))); !strings.Contains(log, "applied again: key.compromise of key/stolen") {
 		t.Errorf("what was revoked after the backup: %s", log)
+	}
+	for _, n := range c.nodes {
+		if settings := string(read(t, n.config())); !strings.Contains(settings, `seal: "ceremony"`) || strings.Contains(settings, kept) {
+			t.Errorf("%s must have the lost seal mode, and not the lost backup directory:\n%s", n.id, settings)
+		}
 	}
 	for _, secret := range []string{"alice.answer", "again.answer", "bob.answer", "m2.token"} {
 		if _, err := os.Stat(filepath.Join(g.dir, secret)); !errors.Is(err, os.ErrNotExist) {

@@ -16,6 +16,8 @@ func reports(t *testing.T, c *devCluster) {
 		conclave client-cert issue --role auditor --name reporter --out .
 		export CONCLAVE_CERT=reporter.crt CONCLAVE_KEY=reporter.key
 		`+manualtest.Open(t, "reports.md").Script()+`
+		`+manualtest.Open(t, "reports.md#calendar").Script()+`
+		grep ',certificate,reporter,.*,the holder,conclave client-cert renew' dates.csv
 		grep '^reported/receipts,.*,rsa-2048,112,.*,administrator/.*,soft token; ' keys.csv
 		grep 'name: reported/receipts/ml-dsa-65' successors.yaml
 		grep '^reported/receipts,active,demo,use,sign,yes,label users,' access.csv`)

@@ -27,6 +27,8 @@ import (
 var (
 	scaleKeys = flag.Int("scale.keys", 5000, "the number of keys in BenchmarkScale; each is used ten times")
 	scaleDir  = flag.String("scale.dir", "", "a directory in which BenchmarkScale keeps its cluster, so that later runs need not fill it")
+
+	scaleVersions = flag.Int("scale.versions", 1, "the number of versions of each key in BenchmarkScale")
 )
 
 // BenchmarkScale fills three real nodes, and then measures each operation whose cost grows with the catalog. A step fails if a running
@@ -36,6 +38,7 @@ func BenchmarkScale(b *testing.B) {
 	c := openLarge(b, cmp.Or(*scaleDir, b.TempDir()))
 	b.Run("destroy", c.destroy) // first, because it confirms the clocks
 	b.Run("create", c.createKeys)
+	b.Run("add-versions", c.addVersions)
 	b.Run("use", c.useKeys)
 	b.Run("restart-follower", func(b *testing.B) { c.restart(b, c.follower(b)) })
 	b.Run("restart-leader", func(b *testing.B) { c.restart(b, c.leader(b)) })
@@ -51,14 +54,19 @@ func scaleKey(i int) string { return fmt.Sprintf("tenants/%07d", i) }
 // scaleStock is the number of AES keys. It leaves room within the limit for the probe's key and the cluster's own.
 func scaleStock() int { return min(*scaleKeys, fsm.MaxKeys-10) }
 
-func (c *largeCluster) createKeys(b *testing.B) {
+// writers returns clients of several administrators, because the number of one identity's recent writes is limited.
+func (c *largeCluster) writers(b *testing.B) (writers []*client.Client) {
 	leader := c.leader(b)
-	var writers []*client.Client // several, because the number of one identity's recent writes is limited
 	for range 2 * fsm.MaxKeys / fsm.MaxAdministratorRequests {
 		name := uniqueName("writer")
 		c.admin.ok(b, "client-cert", "issue", "--role", "administrator", "--name", name, "--out", c.secrets)
 		writers = append(writers, c.sdk(b, c.identity(name), leader.api))
 	}
+	return writers
+}
+
+func (c *largeCluster) createKeys(b *testing.B) {
+	writers := c.writers(b)
 	c.measure(b, c.nodes, func() {
 		g, ctx := errgroup.WithContext(b.Context())
 		const callers = 500
@@ -76,6 +84,31 @@ func (c *largeCluster) createKeys(b *testing.B) {
 					}
 				}
 				return nil
+			})
+		}
+		if err := g.Wait(); err != nil {
+			b.Fatal(err)
+		}
+	})
+}
+
+// addVersions rotates every key until it has -scale.versions versions.
+func (c *largeCluster) addVersions(b *testing.B) {
+	if *scaleVersions <= 1 {
+		b.Skip("it needs -scale.versions")
+	}
+	writers := c.writers(b)
+	c.measure(b, c.nodes, func() {
+		g, ctx := errgroup.WithContext(b.Context())
+		g.SetLimit(100)
+		for i := range scaleStock() {
+			g.Go(func() error {
+				api := writers[i%len(writers)]
+				reply, err := api.GetKey(ctx, &vaultpb.GetKeyRequest{Name: scaleKey(i)})
+				for n := len(reply.GetKey().GetVersions()); n < *scaleVersions && err == nil; n++ {
+					_, err = api.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: scaleKey(i)})
+				}
+				return err
 			})
 		}
 		if err := g.Wait(); err != nil {

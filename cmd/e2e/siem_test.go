@@ -229,6 +229,7 @@ func TestAlerts(t *testing.T) {
 		conclave group add officers olga
 		conclave request require deactivate 1 officers
 		conclave key create secret-name --algorithm ed25519 --deactivate-at `+time.Now().Add(48*time.Hour).Format(time.RFC3339)+`
+		conclave sign secret-name --in olga/olga.crt >/dev/null # an unused key would end without a warning
 		curl -sk --noproxy '*' 'https://`+c.nodes[1].api+`/api/v1/keys/k[1-50]' >/dev/null`)
 	olga := admin.with("CONCLAVE_CERT", filepath.Join(admin.dir, "olga/olga.crt")).with("CONCLAVE_KEY", filepath.Join(admin.dir, "olga/olga.key"))
 	var opened struct{ Request string }

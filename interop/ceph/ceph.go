@@ -22,11 +22,15 @@ import (
 //go:embed ceph.conf
 var conf string
 
-// Gateway is the URL of an S3 gateway.
-type Gateway string
+// Gateway is an S3 gateway.
+type Gateway struct {
+	url     string
+	shell   *rig.Shell
+	process *rig.Process
+}
 
 // Start runs Ceph until the test ends. settings are added to the gateway's section of ceph.conf.
-func Start(t *testing.T, s *rig.Shell, settings string) Gateway {
+func Start(t *testing.T, s *rig.Shell, settings string) *Gateway {
 	unpacked := rig.Root() + "/.cache/debian"
 	libraries, _ := filepath.Glob(unpacked + "/usr/lib/*/rados-classes")
 	if len(libraries) != 1 {
@@ -48,21 +52,31 @@ with rados.Rados(conffile="ceph.conf") as ceph: assert ceph.mon_command("{\"pref
 		ceph-osd -i 0 --mkfs`)
 	s.Background(t, "exec ceph-osd -i 0 -f")
 	s.Run(t, "radosgw-admin user create --uid test --display-name test --access-key test --secret test")
-	gateway := s.Background(t, "exec radosgw -d")
+	g := &Gateway{url: "http://127.0.0.1:" + s3, shell: s}
+	g.start(t)
 	t.Cleanup(func() {
-		if log := gateway.Output(); t.Failed() {
+		if log := g.process.Output(); t.Failed() {
 			t.Logf("the end of the gateway's log:\n%s", log[max(0, len(log)-3000):])
 		}
 	})
-	address := "http://127.0.0.1:" + s3
-	rig.Eventually(t, "the gateway", func() error { _, err := s.Try("curl -sS " + address); return err })
-	return Gateway(address)
+	return g
+}
+
+func (g *Gateway) start(t *testing.T) {
+	g.process = g.shell.Background(t, "exec radosgw -d")
+	rig.Eventually(t, "the gateway", func() error { _, err := g.shell.Try("curl -sS " + g.url); return err })
+}
+
+// Restart replaces the gateway's process. The OSD, which has the objects, keeps running.
+func (g *Gateway) Restart(t *testing.T) {
+	g.process.Stop()
+	g.start(t)
 }
 
 // S3 sends a request with S3's signature version 2, and returns the status and the body. headers are x-amz- lines in sorted order.
-func (g Gateway) S3(t *testing.T, method, path, body string, headers ...string) string {
+func (g *Gateway) S3(t *testing.T, method, path, body string, headers ...string) string {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), method, string(g)+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(t.Context(), method, g.url+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -353,6 +353,9 @@ func officer(t *testing.T, c *rig.Cluster) {
 	await(b, "monthly invoices", "deny export a key")
 	lacks(t, b, "kim@example.com")
 	look(b, "grants")
+	b.Click("Calendar")
+	await(b, "node-certificate", "conclave help node-certificates")
+	look(b, "calendar")
 
 	c.Run(t, `echo '{period: 24h, chains: [{chain_id: 1, fees: {per_transaction: "0.02", per_period: "1"},' >rules.yaml
 		echo '  limits: [{asset: ETH, to: any, per_period: "20"}]}]}' >>rules.yaml

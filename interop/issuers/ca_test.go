@@ -119,11 +119,23 @@ func TestThePageOnAuthorities(t *testing.T) {
 		says(t, c.Run(t, "curl -sSf --cacert "+c.CACert+" https://"+n.API+"/ca/pki/servers/-/1.crl | openssl crl -inform der -CAfile chain.pem -noout -text"), "Key Compromise")
 	}
 	says(t, c.Refuses(t, "conclave ca sign pki/servers --template web --csr router.csr"), "was compromised")
+	says(t, page.Next("crls.pem"), ": OK")
 	says(t, page.Next("log prove"), "events", "\n1\n")
 
-	page.Next("key rotate")
+	replace := c.Page(t, "ca.md#ca-replace")
+	replace.Next("key rotate")
 	says(t, c.Run(t, "conclave ca issue pki/servers --template web --name new.example.com --out new; openssl verify -CAfile root.pem -untrusted new.crt -show_chain new.crt"), "Example Servers 2")
 	says(t, c.Run(t, "conclave ca crl pki/servers | grep -c BEGIN"), "2")
+
+	replace.Next("--auto-renew")
+	root := c.Page(t, "ca.md#ca-root")
+	root.Next("Example Root 2")
+	says(t, c.Run(t, "grep -c BEGIN root.pem"), "2")
+	says(t, root.Next("Example Servers 3"), "www.crt: OK")
+	says(t, c.Run(t, `conclave ca issue pki/servers --template web --name next.example.com --out next
+		openssl verify -CAfile root.pem -CRLfile crls.pem -crl_check_all -untrusted next.crt -show_chain next.crt`), "Example Root 2")
+	says(t, c.Refuses(t, "openssl verify -CAfile root.pem -CRLfile crls.pem -crl_check_all -untrusted router.crt router.crt"),
+		"certificate revoked")
 
 	page.Next("--request")
 	c.Run(t, `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout far.key -subj /CN=Far -out far.pem

@@ -29,9 +29,8 @@ func TestRadosGatewayByKMIP(t *testing.T) {
 	settings := c.Run(t, "conclave kmip client ceph --out ceph --for ceph --kmip-addr "+address+" -o json | jq -r .settings")
 	key := c.Run(t, "conclave kmip create bucket --folder kmip/ceph -o json | jq -j .key")
 	gateway := ceph.Start(t, c.Shell, settings)
-	encrypted := []string{"x-amz-server-side-encryption:aws:kms", "x-amz-server-side-encryption-aws-kms-key-id:bucket"}
 	says(t, gateway.S3(t, "PUT", "/cards", ""), "200 ")
-	says(t, gateway.S3(t, "PUT", "/cards/one", "4111 1111", encrypted...), "200 ")
+	says(t, gateway.S3(t, "PUT", "/cards/one", "4111 1111", ceph.Encrypted("bucket")...), "200 ")
 
 	killed.Store(true)
 	first.Signal(t, syscall.SIGKILL)
@@ -50,6 +49,62 @@ func TestRadosGatewayByKMIP(t *testing.T) {
 	if answer := gateway.S3(t, "GET", "/cards/one", ""); strings.HasPrefix(answer, "200") {
 		t.Errorf("the object can be read while its key is suspended: %s", answer)
 	}
+	c.Run(t, "conclave key resume "+key+" --reason drill")
+	reuseTheName(t, c.Shell, gateway, key)
+	scheduleDestruction(t, c.Shell, gateway, key)
+}
+
+// TestRetiringTheKeyOfARadosGateway rotates as the guide says, by a key with a new name.
+func TestRetiringTheKeyOfARadosGateway(t *testing.T) {
+	t.Parallel()
+	c := rig.StartWithClock(t, "--nodes", "1")
+	settings := c.Run(t, "conclave kmip client gateway --out ceph --for ceph --folder kmip/ceph -o json | jq -r .settings")
+	key := c.Run(t, "conclave kmip create photos --folder kmip/ceph -o json | jq -j .key")
+	old := ceph.Start(t, c.Shell, settings).WriteOldData(t, "photos", "photos-2028")
+	c.Run(t, "conclave kmip create photos-2028 --folder kmip/ceph")
+
+	old.Kind = rig.KMIPObject
+	old.Key = key
+	old.Version = 1
+	old.Dependant = "gateway"
+	c.Retire(t, c.Page(t, "storage.md"), old)
+}
+
+// reuseTheName gives the key's name to other bytes, and then follows the warning's advice.
+func reuseTheName(t *testing.T, s *rig.Shell, gateway *ceph.Gateway, key string) {
+	s.Run(t, "conclave kmip rename "+key+" bucket-old")
+	warning := s.Run(t, "conclave kmip create bucket --folder kmip/ceph 2>&1")
+	says(t, warning, `the name "bucket" has belonged to `+key)
+	if answer := gateway.S3(t, "GET", "/cards/one", ""); !strings.HasPrefix(answer, "200 ") || answer == "200 4111 1111" {
+		t.Errorf("with another key, the gateway answers %q; the guide says that it returns garbage", answer)
+	}
+	for line := range strings.Lines(warning) {
+		if strings.HasPrefix(line, "  conclave kmip rename ") {
+			s.Run(t, line)
+		}
+	}
+	says(t, gateway.S3(t, "GET", "/cards/one", ""), "200 4111 1111")
+}
+
+// scheduleDestruction checks that a read raises the alert, although Ceph gets no further than Locate.
+func scheduleDestruction(t *testing.T, s *rig.Shell, gateway *ceph.Gateway, key string) {
+	s.Run(t, "conclave key deactivate "+key+" --reason drill --yes")
+	s.Run(t, "conclave key destroy "+key+" --reason drill")
+	if answer := gateway.S3(t, "GET", "/cards/one", ""); strings.HasPrefix(answer, "200") {
+		t.Errorf("the object can be read while its key awaits destruction: %s", answer)
+	}
+	var alerts string
+	rig.Eventually(t, "the alert", func() error {
+		alerts = s.Run(t, "conclave alerts -o json || true")
+		if !strings.Contains(alerts, "scheduled-key-used") {
+			return fmt.Errorf("the alerts are %s", alerts)
+		}
+		return nil
+	})
+	says(t, alerts, "ceph tried LocateObjects with key "+key)
+	says(t, alerts, `a search for the name \"bucket\"`)
+	s.Run(t, "conclave key cancel-destroy "+key+" --reason drill")
+	says(t, gateway.S3(t, "GET", "/cards/one", ""), "200 4111 1111")
 }
 
 // balancer passes each connection to the first of some nodes that accepts it, and returns its address.

@@ -199,7 +199,7 @@ func (g glewlwyd) logins(t *testing.T, c *rig.Cluster) {
 	contains(t, printed, "glewlwyd/lee@example.com")
 	c.Run(t, "conclave grant glewlwyd/lee@example.com mac web; "+mac)
 	c.Run(t, `conclave deny '@glewlwyd/corp\BÜRO' mac web`)
-	contains(t, c.Refuses(t, mac), "a deny names a group of glewlwyd")
+	contains(t, c.Refuses(t, mac), "a deny for any group of glewlwyd")
 	contains(t, g.login(t, c, "sean", "--browser"), "exit 0")
 	c.Refuses(t, mac)
 

@@ -109,7 +109,7 @@ func at(n rig.Node) string {
 }
 
 func TestMariaDB(t *testing.T) {
-	c := rig.Start(t)
+	c := rig.StartWithClock(t)
 	page, db := c.Page(t, "storage.md#mariadb"), newServer(t, c.Shell)
 	c.Leader(t)
 	page.Next("--for mariadb")
@@ -121,7 +121,8 @@ func TestMariaDB(t *testing.T) {
 
 	t.Log("a rotation while the server runs, and one before a restart")
 	c.Run(t, "conclave kmip rotate 1 --folder kmip/orders-db")
-	db.run(page.Take("sql"))
+	useLatest := page.Take("sql")
+	db.run(useLatest)
 	db.awaitVersion("2")
 	page.Next("kmip rotate 1")
 	db.stop()
@@ -171,6 +172,8 @@ func TestMariaDB(t *testing.T) {
 	db.start()
 	db.readsTheTables()
 	db.stop()
+
+	retireVersion3(t, c, page, db, useLatest)
 }
 
 func roles(t *testing.T, c *rig.Cluster) (leader, follower rig.Node) {
@@ -217,6 +220,7 @@ func restore(t *testing.T, c *rig.Cluster, backup string) {
 	c.Run(t, `for who in alice bob; do conclave custodian answer request.txt --identity $SECRETS/$who.custodian --out $who.answer \
 		--complete --give-up n1,n2,n3 --fingerprint '`+fingerprint+`'; done`)
 	c.Run(t, command+"--answer alice.answer --answer bob.answer")
+	c.Nodes = []rig.Node{{ID: "new", API: c.Nodes[0].API}}
 	c.Background(t, "exec conclave server --config new.yaml")
 	rig.Eventually(t, "the restored node", func() error {
 		_, err := c.Try("conclave unseal --identity $SECRETS/alice.custodian --identity $SECRETS/bob.custodian")

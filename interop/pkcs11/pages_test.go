@@ -43,7 +43,7 @@ func TestThePageOnSSH(t *testing.T) {
 	login := "ssh " + server.options + " deploy@server true"
 	c.Run(t, `conclave deny deploy sign ssh --reason test`)
 	c.Refuses(t, login)
-	c.Run(t, `conclave token revoke "$(cut -d_ -f2 deploy.token)" --reason test`)
+	c.Run(t, `conclave client-cert revoke --role user --name deploy --reason test`)
 	c.Refuses(t, login)
 	contains(t, string(read(t, c, "p11.log")), "CKR_FUNCTION_REJECTED", "CKR_USER_NOT_LOGGED_IN")
 }

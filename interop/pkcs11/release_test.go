@@ -83,7 +83,7 @@ func (r *release) moveIn(t *testing.T) {
 		s.Run(t, fmt.Sprintf("export PATH=%q CONCLAVE_ADDR=%q CONCLAVE_CACERT=%q; (cd %s; cp app.* %s $HOME)", r.Getenv("PATH"), r.Getenv("CONCLAVE_ADDR"), r.CACert, r.Dir, files))
 		return s
 	}
-	r.build, r.olga = home("build.token"), home("olga.crt olga.key")
+	r.build, r.olga = home("build.crt build.key"), home("olga.crt olga.key")
 	r.olga.Run(t, "export CONCLAVE_CERT=$HOME/olga.crt CONCLAVE_KEY=$HOME/olga.key")
 	t.Cleanup(func() {
 		if t.Failed() {

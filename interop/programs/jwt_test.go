@@ -41,7 +41,8 @@ func checkJWTs(t *testing.T, c *rig.Cluster, publish string) {
 			}
 			return text
 		}
-		verify := strings.ReplaceAll(publish, "shop/sessions", name) + "/usr/bin/python3 <(sed s/ES256/" + alg + "/ verify.py) <<<"
+		verify := "{ " + strings.ReplaceAll(publish, "shop/sessions", name) + "} >&2\n" +
+			"/usr/bin/python3 <(sed s/ES256/" + alg + "/ verify.py) <<<"
 		accepted := func(token string) {
 			t.Helper()
 			if got := c.Run(t, verify+token); got != "ada\n" {

@@ -49,20 +49,29 @@ func TestThePageOnPrograms(t *testing.T) {
 	rig.Eventually(t, "the agent", func() error { _, err := c.Try(`grep -q "ready at" agent.log`); return err })
 	says(page.Next(":decrypt"), "hello")
 	says(page.Next(":rewrap"), `{"from_version":1,"version":2}`)
+	says(page.Next("key sign-off"), "version 1 signed off")
 	sealAndCompare := page.Take("")
 	for _, size := range []int{0, 65535, 65536, 65537, 20 << 20} {
 		c.Run(t, fmt.Sprintf("head -c %d /dev/urandom >orders.csv\n%s", size, sealAndCompare))
 	}
 
 	// The first call after each replacement succeeds, in either protocol.
-	replaceToken := page.Take("")
-	c.Run(t, replaceToken)
-	says(c.Refuses(t, "/usr/bin/python3 with_hvac.py"), "Forbidden") // it has the old token
+	const replace = "conclave client-cert renew --cert shop.crt --key shop.key --revoke-old"
+	c.Run(t, replace)
+	says(c.Run(t, "/usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Run(t, "java Encrypt.java"), "hello")
-	c.Run(t, replaceToken)
+	c.Run(t, replace)
 	says(c.Run(t, "VAULT_ADDR=http://"+port+" VAULT_TOKEN=$(cat agent.token) /usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Refuses(t, "VAULT_ADDR=http://"+port+" /usr/bin/python3 with_hvac.py"), "lacks the agent's token")
 	says(c.Run(t, "stat -c %a agent.token"), "600")
+
+	// An agent with an API token reads its file again, too.
+	c.Run(t, "conclave token create --name shop --out shop.token; conclave token create --name shop --out next.token")
+	c.Background(t, "exec conclave agent --token-file shop.token --socket token.sock")
+	const throughSocket = "curl -fsS --unix-socket token.sock http://localhost/api/v1/keys"
+	rig.Eventually(t, "the second agent", func() error { _, err := c.Try(throughSocket); return err })
+	c.Run(t, `old=$(cut -d_ -f2 shop.token); mv next.token shop.token; conclave token revoke "$old" --reason replaced`)
+	says(c.Run(t, throughSocket), "shop/orders")
 
 	const second = "conclave agent --listen 127.0.0.1:0"
 	says(c.Refuses(t, second), "listen-token-file")

@@ -65,6 +65,8 @@ type Cluster struct {
 	Nodes  []Node
 	CACert string // the file by which clients verify nodes
 	Stop   func() // ends all nodes, and waits
+
+	clock *harness.Clock // nil unless StartWithClock made the cluster
 }
 
 // Node is one of a cluster's nodes.
@@ -77,11 +79,15 @@ type Node struct {
 // Start starts a cluster of the program under test; args go to `conclave dev`.
 func Start(t testing.TB, args ...string) *Cluster {
 	t.Helper()
-	dir := filepath.Join(t.TempDir(), "dev")
 	program, err := harness.Program(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return start(t, program, filepath.Join(t.TempDir(), "dev"), args)
+}
+
+func start(t testing.TB, program, dir string, args []string) *Cluster {
+	t.Helper()
 	c := &Cluster{Shell: NewShell(t), CACert: filepath.Join(dir, "dev-secrets", "ca.crt")}
 	dev := c.Background(t, "exec "+program+" dev --dir "+dir+" "+strings.Join(args, " "))
 	c.Stop = dev.Stop

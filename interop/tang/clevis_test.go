@@ -14,7 +14,7 @@ func TestClevis(t *testing.T) {
 	if !rig.Isolated(t) {
 		return
 	}
-	c := rig.Start(t, "--hsm softhsm,soft,softhsm")
+	c := rig.StartWithClock(t, "--hsm softhsm,soft,softhsm")
 	page := c.Page(t, "storage.md#tang", "10.1.2.0/24", "127.0.0.0/8", "/dev/sda3", "disk.img")
 	c.Run(t, "export PATH=$PATH:/sbin CURL_CA_BUNDLE=$CONCLAVE_CACERT")
 
@@ -59,6 +59,18 @@ func TestClevis(t *testing.T) {
 
 	c.Run(t, "conclave key rotate tang/db1/advertisement")
 	c.Run(t, `echo secret | clevis encrypt tang "$(jq '{url, thp}' db1.json)" | clevis decrypt`) // with the earlier thumbprint
+
+	c.Run(t, "cp disk.img backup.img; conclave key rotate tang/db1")
+	boot := func(image string) error {
+		_, err := c.Try(strings.ReplaceAll(unlock, "disk.img", image))
+		return err
+	}
+	c.Retire(t, c.Page(t, "storage.md"), rig.OldData{
+		Kind: rig.TangKey, Key: "tang/db1", Version: 2, Dependant: "disks that are bound to it",
+		Read:       func() error { return boot("disk.img") },
+		ReadBackup: func() error { return boot("backup.img") },
+		Reencrypt:  func() { c.Run(t, "clevis luks regen -q -d disk.img -s 1") },
+	})
 
 	down := c.Nodes[0]
 	if down == c.Leader(t) {

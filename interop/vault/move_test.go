@@ -25,11 +25,10 @@ import (
 func TestTheSealOfOpenBao(t *testing.T) {
 	t.Parallel()
 	c := rig.Start(t)
-	page := c.Page(t, "vault-api.md", example, c.Balancer(t), "/etc/conclave/ca.crt", c.CACert)
-	page.Next("token create")
-	says(t, page.Next("shop/encrypt"), "4111 1111")
+	page := connectClient(t, c)
 	page.Next("auth/approle/login")
 	page.Next("unseal/bao")
+	awaitAgent(t, c, "bao.log")
 	page.Next("class create manual")
 	settings := map[string]string{"token": c.Run(t, `printf %s "$(cat bao.token)"`)}
 	for _, m := range regexp.MustCompile(`(\w+) += "(.*)"`).FindAllStringSubmatch(page.Take("hcl"), -1) {
@@ -46,6 +45,8 @@ func TestTheSealOfOpenBao(t *testing.T) {
 		says(t, string(must(must(start())(t).Decrypt(t.Context(), stored))(t)), "the root key")
 		c.Run(t, "conclave key rotate unseal/bao")
 	})
+	c.Run(t, "conclave client-cert renew --cert bao.crt --key bao.key --revoke-old")
+	must(must(start())(t).Decrypt(t.Context(), stored))(t)
 	c.Run(t, "conclave key suspend unseal/bao --reason drill")
 	_, err := start()
 	says(t, fmt.Sprint(err), "suspended")

@@ -14,9 +14,7 @@ const testdata = "/interop/vault/testdata/"
 // appRole starts a cluster, and runs the manual's commands that make the AppRole "shop".
 func appRole(t *testing.T) *rig.Cluster {
 	c := rig.Start(t, "--nodes", "1")
-	page := c.Page(t, "vault-api.md", example, c.Balancer(t))
-	page.Next("token create")
-	page.Next("shop/encrypt")
+	page := connectClient(t, c)
 	says(t, page.Next("auth/approle/login"), "shop")
 	page.Rest()
 	c.Run(t, "unset VAULT_TOKEN")

@@ -43,6 +43,7 @@ func TestThePageOnWalletClients(t *testing.T) {
 	c := start(t, "--nodes", "1")
 	c.create("create treasury/hot --chain ethereum --hd", ethereumRules)
 	c.create("create treasury/btc --chain bitcoin --hd", bitcoinRules)
+	c.Run(t, "conclave client-cert issue --role user --name payouts")
 	page := c.Page(t, "wallet-clients.md")
 	if got := page.Next("eth_accounts"); !strings.Contains(got, c.address("treasury/hot", "")) {
 		t.Errorf("the accounts are %s", got)

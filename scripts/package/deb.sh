@@ -18,12 +18,12 @@ arch=$(dpkg --print-architecture)
 root=$work/deb
 install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
 install -m 0755 "$programs"/conclave{,-acme} "$root/usr/bin"
-install -m 0644 scripts/package/conclave{,-acme}.service "$root/usr/lib/systemd/system"
+install -m 0644 scripts/package/conclave{,-acme}.service scripts/package/conclave-renew@.{service,timer} "$root/usr/lib/systemd/system"
 install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
 install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
 install -m 0644 scripts/package/README.md SECURITY.md scripts/package/node.yaml "$docs/commands.md" "$root/usr/share/doc/conclave"
 install -d "$root/usr/share/conclave"
-install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} "$root/usr/share/conclave"
+install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} scripts/package/policy.yaml "$root/usr/share/conclave"
 install -m 0644 scripts/package/copyright "$root/usr/share/doc/conclave"
 install -D -m 0644 scripts/package/lintian-overrides "$root/usr/share/lintian/overrides/conclave"
 install -D -m 0644 scripts/package/needrestart.conf "$root/etc/needrestart/conf.d/conclave.conf"

@@ -73,6 +73,15 @@ part_two-leaders() { ./scripts/planted.sh raft; }
 part omissions "three simulated years of retirements catch five programs that misinform the officer"
 part_omissions() { ./scripts/planted.sh retirement; }
 
+part stored "a simulated year of stored data catches programs that destroy too much or too little"
+part_stored() { ./scripts/planted.sh stored; }
+
+part unattended "simulated years without an officer catch programs whose automatic steps come too early or never"
+part_unattended() { ./scripts/planted.sh rollover; }
+
+part expiry "a simulated year catches programs that let a date pass unannounced, or warn about healthy clients"
+part_expiry() { ./scripts/planted.sh expiry; }
+
 part wallets "geth mines, btcd verifies and Electrum finalises what wallets sign, and they import recovered keys" \
   package=interop/wallets install="jq electrum" seeded=yes
 
@@ -188,6 +197,12 @@ part e2e-boundary "traces of PKCS #11 calls show when the master key crosses a h
   package=cmd/e2e tests=TestWhenTheMasterCrossesTheHost
 part e2e-hung "a real node whose PKCS #11 module hangs exits after five minutes" \
   package=cmd/e2e tests=TestAHungModuleEndsItsNode
+part e2e-mounts "real nodes whose configured files and directories are on a mount that hangs; needs root and FUSE" \
+  package=cmd/e2e tests=TestHungMounts install=bindfs
+part_e2e-mounts() {
+  [[ $(id -u) -eq 0 && -e /dev/fuse ]] || { printf 'TestHungMounts: NOT RUN\nreason: this needs root and /dev/fuse\n'; return 0; }
+  run_package e2e-mounts
+}
 part e2e-custody "real clusters: new masters and custodians, a rehearsal, the runbooks" \
   package=cmd/e2e tests='TestTheMastersOwnLife TestNewCustodians TestARehearsal TestRunbooks'
 part e2e-history "real clusters: the runbooks for an entry that panics and for a rollback" \
@@ -195,6 +210,10 @@ part e2e-history "real clusters: the runbooks for an entry that panics and for a
 part e2e-clients "real clusters: a generated REST client, the agent, compliance reports, two datacenters, the benchmark" \
   package=cmd/e2e \
   tests='TestAGeneratedClient TestTokensAndTheAgent TestCompliance TestTwoDatacenters TestACutOffEndIsProven TestBenchCluster'
+
+part decade "three production nodes with 1,000 keys live through ten years, and people do only what alerts advise" \
+  package=cmd/e2e tests=TestADecade seeded=yes
+part_decade() { limit=6h gotest -count=1 -v -run "$(exactly TestADecade)" ./cmd/e2e -decade.days 3660; } # a ten-year root expires
 
 part upgrade-softhsm "the same upgrade on PKCS #11 devices"
 part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }

@@ -20,6 +20,8 @@ mariadb_libraries='libaio1:/usr/lib/*/libaio.so.1 liburing2:/usr/lib/*/liburing.
 mariadb_libraries+=' libcurl4:/usr/lib/*/libcurl.so.4 libedit2:/usr/lib/*/libedit.so.2 libncurses6:/usr/lib/*/libncurses.so.6'
 knot_libraries='libknot13:/usr/lib/*/libknot.so.13 libdnssec9:/usr/lib/*/libdnssec.so.9 libzscanner4:/usr/lib/*/libzscanner.so.4'
 knot_libraries+=' liburcu8:/usr/lib/*/liburcu.so.8 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
+openvpn_libraries='liblzo2-2:/usr/lib/*/liblzo2.so.2 libpkcs11-helper1:/usr/lib/*/libpkcs11-helper.so.1'
+openvpn_libraries+=' libnl-genl-3-200:/usr/lib/*/libnl-genl-3.so.200 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
 mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
@@ -55,10 +57,14 @@ part nginx "nginx serves renewed certificates, and zlint accepts what a CA issue
 part jwt "go-oidc verifies the tokens that a cluster issues" package=interop/issuers tests="TestThePageOnJWTs"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
   package=interop/issuers tests="TestThePageOnSSHCertificates" install="$sshd_libraries" unpack="openssh-server:sshd"
+part rollover "sshd, nginx, OpenVPN, OpenSSL and PyJWT refresh daily and judge rightly while issuers replace their keys" \
+  package=interop/rollover install="faketime $pyjwt $sshd_libraries $openvpn_libraries" unpack="openssh-server:sshd nginx openvpn"
 part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
   package=interop/kubernetes \
   tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \
   containers="TestThePage"
+part kms-retire "kube-apiserver's own code reads old secrets after their key version is retired by the guide" \
+  package=interop/kubernetes tests="TestRetiringTheVersionOfOldSecrets" install="jq"
 part helm "Helm installs the chart, and its pods form a cluster" \
   package=interop/kubernetes containers="TestTheChartRuns" \
   tests="TestTheChartIsValid TestAnUpgradeEnablesNothing TestTheNotesWarnAboutBackups TestTheNotesSayWhatThePageSays TestTheChartRuns"
@@ -77,8 +83,8 @@ part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" \
 part kmip-clients "OpenSSL accepts appliances' certificates; kmip-go and OpenBao's seal encrypt by KMIP" \
   package=interop/kmip tests="TestKMIPGo TestOpenBaosSeal TestAppliances TestAReplicaKeepsTheAlert" \
   install="jq openssl $pykmip"
-part kmip-radosgw "Ceph's RADOS Gateway reads an object that is encrypted with a KMIP key, although a node is killed" \
-  package=interop/kmip tests="TestRadosGatewayByKMIP" install="jq $ceph_libraries" \
+part kmip-radosgw "Ceph's RADOS Gateway reads objects with KMIP keys, although a node is killed and a key is retired" \
+  package=interop/kmip tests="TestRadosGatewayByKMIP TestRetiringTheKeyOfARadosGateway" install="jq $ceph_libraries" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
 part sops "SOPS keeps secrets in a git repository" package=interop/vault tests="TestSOPS"
 part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's protocols" \
@@ -90,7 +96,7 @@ part programs "hvac, boto3, PyJWT, curl and Java run the examples for applicatio
   package=interop/programs install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3 $pyjwt"
 part aws-sops "SOPS encrypts through the AWS KMS API" package=interop/aws tests="TestSOPS" install="iproute2:ip"
 part aws-cosign "cosign signs through the AWS KMS API" package=interop/aws tests="TestCosign" install="iproute2:ip"
-part clevis "Clevis unlocks a LUKS2 volume by Tang, also with a node down" \
+part clevis "Clevis unlocks a LUKS2 volume by Tang, also after a version is retired and with a node down" \
   package=interop/tang install="jq iproute2:ip clevis clevis-luks:clevis-luks-bind cryptsetup-bin:/sbin/cryptsetup"
 part vault-clients "the client libraries of Vault and OpenBao, and the requests of Terraform" \
   package=interop/vault \
@@ -103,9 +109,9 @@ part hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit key
 part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" \
   package=interop/vault tests="TestAnsible" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
-part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key" \
-  package=interop/vault tests="TestRadosGateway" install="$ceph_libraries" \
+part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key, whose old version is then retired" \
+  package=interop/vault tests="TestRadosGateway" install="jq $ceph_libraries" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
-part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader and a restore" \
+part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader, a restore and a retirement" \
   package=interop/mariadb install="jq $mariadb_libraries" \
   unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin"

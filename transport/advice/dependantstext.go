@@ -33,9 +33,13 @@ type Finding struct {
 // Findings words the answer, for the command line, the console, approvers and Vault's API alike.
 func (d Dependants) Findings() (all []Finding) {
 	var idle []Finding
+	var stated []string
 	var since *timestamppb.Timestamp
 	for _, v := range d.Items {
 		subject := quote.Line(fmt.Sprintf("version %d of %s", v.GetVersion(), v.GetKey()))
+		if f := v.GetFinish(); f.GetAt() != nil || f.GetWithdrawnAt() != nil {
+			stated = append(stated, subject+": "+FinishText(f))
+		}
 		if details := DependantLines(v); len(details) > 0 {
 			all = append(all, Finding{subject + " has dependants", details, true})
 		} else if v.GetRecordedSince() != nil {
@@ -45,6 +49,9 @@ func (d Dependants) Findings() (all []Finding) {
 	}
 	if len(idle) > idleNamed {
 		idle = []Finding{{Text: plain.Count(len(idle), "version") + " have " + noUseSince(since)}}
+	}
+	if len(stated) > 0 {
+		idle = append(idle, Finding{Text: "sign-offs and data lifetimes", Details: stated})
 	}
 	if all = slices.Concat(all, idle, d.Gaps()); len(all) > 0 {
 		all = append(all, Finding{Text: Unseen})
@@ -112,7 +119,8 @@ func noUseSince(t *timestamppb.Timestamp) string {
 
 // CallerName names a caller as grants do. Tang has no login, so its clients are known by their addresses.
 func CallerName(c *vaultpb.VersionCaller) string {
-	if fsm.Action(c.GetAction()).ServesTang() {
+	onlyAddress := c.GetPrincipal() == "" && c.GetAddress() != ""
+	if fsm.Action(c.GetAction()).ServesTang() || onlyAddress {
 		return "the machine at " + c.GetAddress()
 	}
 	return string(fsm.WhoOf(fsm.Actor(c.GetPrincipal())))
@@ -131,8 +139,8 @@ func refusedCaller(c *vaultpb.VersionCaller) bool {
 }
 
 func askerLine(v *vaultpb.VersionDependants, c *vaultpb.VersionCaller) string {
-	what := " asked for it while it was scheduled for destruction, last on " + plain.Date(c.GetLast().AsTime())
-	if c.GetPrincipal() == "" {
+	what := " asked for it while it was suspended or had ended, last on " + plain.Date(c.GetLast().AsTime())
+	if CallerName(c) == "" {
 		return "a caller" + what + whoSeesNames + suggest.Command("conclave usage list --key %s", v.GetKey())
 	}
 	return CallerName(c) + what
@@ -204,19 +212,74 @@ func obstacleText(name string) string { return cmp.Or(obstacleTexts[dependence.O
 
 // Verdict says in one line why a version cannot be retired yet and who has used it since a time, or else since when it is idle.
 func Verdict(v *vaultpb.VersionDependants, since time.Time) string {
-	var all, names []string
+	return cmp.Or(Obstacles(v, v.GetObstacles(), since), noUseSince(later(v.GetRecordedSince(), v.GetLastUsedAt())))
+}
+
+// Obstacles words some of the obstacles of a version that should have been idle since a time.
+func Obstacles(v *vaultpb.VersionDependants, obstacles []string, since time.Time) string {
+	var all []string
+	for _, name := range obstacles {
+		text := obstacleText(name)
+		switch o := dependence.Obstacle(name); {
+		case o == dependence.Used:
+			text = cmp.Or(usedBy(v, since), text)
+		case o == dependence.Gap && len(v.GetGaps()) > 0:
+			text += ": " + gapCauses(v.GetGaps(), since)
+		case o == dependence.Certificates && v.GetCertificatesExpireAt() != nil:
+			text += " until " + plain.Date(v.GetCertificatesExpireAt().AsTime())
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, "; ")
+}
+
+// usedBy names those who used a version since a time, and those who were refused it. It returns "" if there are no names.
+func usedBy(v *vaultpb.VersionDependants, since time.Time) string {
+	var users, askers, clauses []string
 	for _, c := range v.GetCallers() {
-		if name := CallerName(c); !refusedCaller(c) && c.GetLast().AsTime().After(since) && !slices.Contains(names, name) {
-			names = append(names, name)
+		switch name := CallerName(c); {
+		case !c.GetLast().AsTime().After(since):
+		case refusedCaller(c) && name == "":
+			askers = append(askers, "a caller")
+		case refusedCaller(c):
+			askers = append(askers, name)
+		case !slices.Contains(users, name):
+			users = append(users, name)
 		}
 	}
-	if len(names) > 0 && v.GetOtherUses() > 0 {
-		names = append(names, "others")
+	if len(users) > 0 && v.GetOtherUses() > 0 {
+		users = append(users, "others")
 	}
-	for _, o := range v.GetObstacles() {
-		if all = append(all, obstacleText(o)); dependence.Obstacle(o) == dependence.Used && len(names) > 0 {
-			all[len(all)-1] += " by " + strings.Join(names, ", ")
+	if len(users) > 0 {
+		clauses = append(clauses, "it was used by "+strings.Join(users, ", "))
+	}
+	if len(askers) > 0 {
+		clauses = append(clauses, strings.Join(askers, ", ")+" asked for it while it was suspended or had ended")
+	}
+	return strings.Join(clauses, "; ")
+}
+
+// gapCauses names the gaps since a time. A gap that still lasts may seem older by this machine's clock, hence the margin.
+func gapCauses(gaps []*vaultpb.RecordGap, since time.Time) string {
+	var causes []string
+	for _, g := range gaps {
+		switch {
+		case g.GetBrief() || UsedAfter(since, g.GetTo().AsTime()):
+		case g.GetNode() != "":
+			causes = append(causes, "node "+g.GetNode()+" "+g.GetCause())
+		default:
+			causes = append(causes, g.GetCause())
 		}
 	}
-	return cmp.Or(strings.Join(all, "; "), noUseSince(later(v.GetRecordedSince(), v.GetLastUsedAt())))
+	slices.Sort(causes)
+	return cmp.Or(strings.Join(slices.Compact(causes), ", "), "see conclave key dependants")
+}
+
+// LastCall returns when a version was last used or asked for, or the zero time.
+func LastCall(v *vaultpb.VersionDependants) time.Time {
+	last := v.GetLastUsedAt()
+	for _, c := range v.GetCallers() {
+		last = later(last, c.GetLast())
+	}
+	return timeOf(last)
 }

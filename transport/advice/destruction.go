@@ -2,6 +2,7 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -13,6 +14,8 @@ func AwaitsOfficer(state string, dated bool) bool {
 	return fsm.StateNamed(state) == fsm.StateDestroyScheduled && !dated
 }
 
+func needsOfficer(s *vaultpb.KeyStep) bool { return fsm.Wait(s.GetWaitsFor()) == fsm.WaitOfficer }
+
 // HeldDestructions says, for each version that awaits an officer, why it does and what they can do.
 func HeldDestructions(k *vaultpb.Key) (all []string) {
 	for _, v := range k.GetVersions() {
@@ -20,6 +23,17 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 			continue
 		}
 		target := suggest.Args("%s --version %d", k.GetName(), v.GetVersion())
+		if fsm.InUse(v.GetDestructionHeldFor()) == fsm.InUseUnfinished {
+			all = append(all, fmt.Sprintf("the destruction of version %d waits, because the version ceased to be finished (%s); "+
+				"cancel it (%s), and retire the version again when it is finished", v.GetVersion(),
+				suggest.Command("conclave key dependants %s", target), suggest.Command("conclave key cancel-destroy %s", target)))
+			continue
+		}
+		if len(k.GetSteps()) > 0 && !slices.ContainsFunc(k.GetSteps(), needsOfficer) {
+			all = append(all, fmt.Sprintf("a restore or a recovery interrupted the destruction of version %d, and its class will "+
+				"schedule it again; to keep the version, run: %s", v.GetVersion(), suggest.Command("conclave key cancel-destroy %s", target)))
+			continue
+		}
 		why, override := "a restore or a recovery removed its date", suggest.Part(nil)
 		if v.GetDestructionHeldFor() != "" {
 			why = "it is in use (" + suggest.Command("conclave key dependants %s", target) + ")"

@@ -31,7 +31,7 @@ func Lasting(req *vaultpb.ChangeKeyRequest) string {
 			"and the data that it protected is considered exposed."
 	}
 	return what + " will be deactivated permanently: it can no longer sign or encrypt; " +
-		"the data that it protected can still be read, unless it is suspended."
+		"the data that it protected can still be read, unless it is suspended or its recipient period is over."
 }
 
 // compromises reports whether a change, for its reason, records a compromise.
@@ -50,7 +50,7 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	}
 	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()})
 	if kind.Of(err) == kind.Denied { // a deny may hide the key from somebody who may report its theft
-		return "", nil
+		return "cannot tell which versions stop, because you may not read this key", nil
 	} else if err != nil {
 		return "", err
 	}
@@ -77,6 +77,9 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	}
 	next := "Create a new version with: " + suggest.Command("conclave key rotate %s", k.GetName())
 	replaced := version != 0 && version != k.GetPrimaryVersion() && fsm.StateNamed(k.GetState()) == fsm.StateActive
+	if successor := publishedSuccessor(k); successor != 0 && version == k.GetPrimaryVersion() && k.GetRollsOver() {
+		next = fmt.Sprintf("Version %d is published, and takes over at once", successor)
+	}
 	if replaced || KindOf(k).Rotation < fsm.RotatesByHand {
 		next = "For the next steps, run: " + suggest.Command("conclave incident %s", k.GetName())
 	}

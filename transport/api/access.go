@@ -140,7 +140,10 @@ func (s accessServer) WhoCan(ctx context.Context, r *vaultpb.WhoCanRequest) (*va
 	return as(ctx, func(c policy.Principal) (*vaultpb.WhoCanReply, error) {
 		all, index, err := s.vault.Access.WhoCan(ctx, c, r.GetAction(), r.GetPath())
 		return &vaultpb.WhoCanReply{Index: index, Items: each(all, func(h access.Holder) *vaultpb.Holder {
-			return &vaultpb.Holder{Who: string(h.Who), May: h.May, Through: h.Through, Why: h.Why, Orphaned: h.Orphaned}
+			return &vaultpb.Holder{
+				Who: string(h.Who), May: h.May, Through: h.Through, Why: h.Why, Orphaned: h.Orphaned,
+				Rules: h.Rules, Group: string(h.Group),
+			}
 		})}, err
 	})
 }
@@ -164,12 +167,21 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 		}
 		f := vault.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince()), Summary: r.GetSummary()}
 		f.Version = r.GetVersion()
+		f.Prefix = r.GetPrefix()
 		p, err := s.vault.Uses.Replay(ctx, c, f, change, r.GetPageToken())
 		return &vaultpb.ReplayUsesReply{
 			Items: each(p.Lines, useLineToPB), NextPageToken: p.Next, Index: p.Index, UsedGrants: p.Grants, Needs: each(p.Needs.Rules, approvalToPB),
 			Unanswered: each(p.Unanswered, unansweredToPB), Version: f.Version, CountedSince: stamp(fsm.TimeOf(p.CountedSince)),
+			Gaps: each(p.Gaps, replayGapToPB), UnknownGrants: p.UnknownGrants, FromSummary: p.FromSummary,
 		}, err
 	})
+}
+
+func replayGapToPB(g vault.ReplayGap) *vaultpb.RecordGap {
+	return &vaultpb.RecordGap{
+		Node: string(g.Node), Key: string(g.Key), Cause: string(g.Cause), Reason: g.Reason(), Brief: g.Brief(),
+		From: stamp(fsm.TimeOf(g.From)), To: stamp(fsm.TimeOf(g.To)),
+	}
 }
 
 func useLineToPB(l vault.UseLine) *vaultpb.UseSum {

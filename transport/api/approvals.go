@@ -90,7 +90,7 @@ func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 	name := func(w fsm.Who) string { return string(w) }
 	var warnings []string
 	if r.OpenIn != nil {
-		warnings = wallet.RequestWarnings(r.OpenIn, r.ChangeRequest, r.Command)
+		warnings = append(wallet.RequestWarnings(r.OpenIn, r.ChangeRequest, r.Command), r.Warnings...)
 	}
 	return &vaultpb.ChangeRequest{
 		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Notes(),

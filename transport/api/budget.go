@@ -53,6 +53,13 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	pb.SkippedControls = each(k.SkippedControls(now.Classes().Record(k.Class)), func(c fsm.SkippedControl) *vaultpb.SkippedControl {
 		return &vaultpb.SkippedControl{Control: c.Control, Why: c.Why}
 	})
+	at := max(now.Time(), fsm.TimeOf(s.vault.Control.Now()))
+	for i := range k.Versions {
+		f := now.Schedule().Finish(&k, &k.Versions[i])
+		pb.Versions[i].Finish = finishToPB(f, k.Versions[i].SignOff, f.Reached(at))
+	}
+	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
+	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))
 	cluster := now.Cluster()
 	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }

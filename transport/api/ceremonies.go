@@ -2,11 +2,14 @@ package api
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -104,6 +107,15 @@ func (s ceremoniesServer) SignRoster(ctx context.Context, r *vaultpb.SignRosterR
 // StartAppointment implements vaultpb.CeremoniesServer.
 func (s ceremoniesServer) StartAppointment(ctx context.Context, r *vaultpb.StartAppointmentRequest) (*vaultpb.CeremonyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.CeremonyReply, error) {
+		if len(r.GetApprovers()) > 0 {
+			if r.GetName() != "" || len(r.GetCsr()) > 0 || r.GetSole() {
+				return nil, fmt.Errorf("%w: approvers cannot be combined with name, csr or sole", control.ErrInvalid)
+			}
+			approvers := each(r.GetApprovers(), func(a *vaultpb.ApproverRequest) members.ApproverRequest {
+				return members.ApproverRequest{Role: fsm.Role(a.GetRole()), Name: a.GetName(), CSR: a.GetCsr()}
+			})
+			return ceremonyReply(s.vault.Members.Reappoint(ctx, c, fsm.RequestID(r.GetRequestId()), approvers, duration(r.GetTtl())))
+		}
 		return ceremonyReply(s.vault.Members.Appoint(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetName(), r.GetCsr(), duration(r.GetTtl()), r.GetSole()))
 	})
 }

@@ -76,7 +76,8 @@ func classToPB(c vault.Class) *vaultpb.Class {
 		Lease: string(c.Lease), LeaseDuration: period(c.LeaseDuration), UsageLog: string(c.UsageLog), Exact: c.Exact,
 		DecryptWhileSuspended: c.DecryptWhileSuspended, BuiltIn: c.BuiltIn(), CreatedAt: stamp(c.CreatedAt), Revision: c.Revision, Keys: c.Keys,
 		DecryptWithoutQuorum: period(c.DecryptWithoutQuorum), DecryptWithoutQuorumFor: each(c.DecryptWithoutQuorumFor, func(w fsm.Who) string { return string(w) }),
-		ProtectInUse: period(c.ProtectInUse),
+		ProtectInUse: period(c.ProtectInUse), DataLifetime: period(c.DataLifetime),
+		PublishBefore: period(c.PublishBefore), AutoDestroy: period(c.AutoDestroy),
 	}
 }
 
@@ -89,7 +90,8 @@ func classFromPB(c *vaultpb.Class) fsm.Class {
 		Lease: fsm.LeaseMode(c.GetLease()), LeaseDuration: duration(c.GetLeaseDuration()), UsageLog: fsm.UsageLog(c.GetUsageLog()), Exact: c.GetExact(),
 		DecryptWhileSuspended: c.GetDecryptWhileSuspended(), CertificateLife: duration(c.GetCertificateLife()),
 		DecryptWithoutQuorum: duration(c.GetDecryptWithoutQuorum()), DecryptWithoutQuorumFor: each(c.GetDecryptWithoutQuorumFor(), func(w string) fsm.Who { return fsm.Who(w) }),
-		ProtectInUse: duration(c.GetProtectInUse()),
+		ProtectInUse: duration(c.GetProtectInUse()), DataLifetime: duration(c.GetDataLifetime()),
+		PublishBefore: duration(c.GetPublishBefore()), AutoDestroy: duration(c.GetAutoDestroy()),
 	}
 }
 

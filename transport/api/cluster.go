@@ -22,7 +22,7 @@ import (
 // Status implements vaultpb.ClusterServer.
 func (s clusterServer) Status(ctx context.Context, r *vaultpb.StatusRequest) (*vaultpb.StatusReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.StatusReply, error) {
-		st, err := s.vault.Members.StatusFor(ctx, c, members.StatusQuery{SkipDigests: r.GetSkipDigests()})
+		st, err := s.vault.Members.StatusFor(ctx, c, members.StatusQuery{SkipDigests: r.GetSkipDigests(), CheckHosts: r.GetCheckHosts()})
 		if len(metadata.ValueFromIncomingContext(ctx, alert.NoticesHeader)) == 0 {
 			st.Alerts = slices.DeleteFunc(st.Alerts, alert.Alert.IsNotice)
 		}

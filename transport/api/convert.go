@@ -94,8 +94,12 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 		AnchorTrouble: n.AnchorTrouble,
 		TangAddr:      n.TangAddr,
 		Seal:          string(n.Seal), Network: n.Network.Setting, AcrossSites: n.Network.AcrossSites, Links: each(n.Network.Links, nodeLinkToPB),
-		Fitness: fitnessToPB(n.Fitness),
+		Fitness: fitnessToPB(n.Fitness), HostChecks: each(n.HostChecks, hostCheckToPB),
 	}
+}
+
+func hostCheckToPB(c members.HostCheck) *vaultpb.HostCheck {
+	return &vaultpb.HostCheck{Name: c.Name, Status: c.Status, Found: c.Found, Advice: c.Advice}
 }
 
 func fitnessToPB(f *topology.Fitness) *vaultpb.NodeFitness {

@@ -62,7 +62,16 @@ func appointmentToPB(c fsm.Ceremony) *vaultpb.Appointment {
 	if a == nil {
 		return nil
 	}
-	return &vaultpb.Appointment{Record: certificateToPB(a.Certificate), Certificate: a.DER, Index: c.StartedIndex, Signatures: each(a.Signatures, rosters.SignatureMessage), Sole: a.Sole}
+	m := &vaultpb.Appointment{
+		Certificate: a.DER, Index: c.StartedIndex, Signatures: each(a.Signatures, rosters.SignatureMessage), Sole: a.Sole,
+	}
+	if a.Certificate.Serial != "" {
+		m.Record = certificateToPB(a.Certificate)
+	}
+	for _, r := range a.Approvers {
+		m.Approvers = append(m.Approvers, &vaultpb.Reappointment{Record: certificateToPB(r.Certificate), Certificate: r.DER})
+	}
+	return m
 }
 
 func stepToPB(s fsm.CeremonyStep) *vaultpb.CeremonyStep {

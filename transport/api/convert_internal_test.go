@@ -50,6 +50,7 @@ func conversions() map[string]conversion {
 	effect, link, destruction, receipt := filled[fsm.ClassEffect](), filled[fsm.Link](), filled[fsm.Destruction](), filled[fsm.Receipt]()
 	uses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
 	fitness := filled[topology.Fitness]()
+	hostCheck := filled[members.HostCheck]()
 	inUse := fsm.Uses{Limit: *limit, KnownSince: uses.KnownSince, Versions: []fsm.VersionUses{uses.Versions[0]}}
 	inUse.Versions[0].Version = version.Version
 	calendar := fsm.Calendar{NextRotation: version.CreatedAt, Versions: slices.Repeat([]fsm.Period{{Originator: version.CreatedAt, Recipient: version.ChangedAt}}, len(key.Versions))}
@@ -69,6 +70,8 @@ func conversions() map[string]conversion {
 			addObject(pb, key, 0)
 			pb.Decoy = true                                    // the handlers set it, for overseers only
 			pb.SkippedControls = []*vaultpb.SkippedControl{{}} // and these, from the class
+			pb.Steps = []*vaultpb.KeyStep{{}}
+			pb.RollsOver = true
 			if pb.Object != nil {
 				pb.Object.State = "" // which follows from the versions too
 			}
@@ -78,18 +81,24 @@ func conversions() map[string]conversion {
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},
 				"exportable": {"NeverExportable"}, "held": {}, "lockdown": {}, "derived": {"Derivation"}, "convergent": {"Derivation"},
 				"decoy": {}, "tang_networks": {"Tang"}, "kind": {}, // a key with all marks at once stays of no known kind
-			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows"}},
-		"version": {version, usedVersion, map[string][]string{
+			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows", "Renewal": "the issuer has it"}},
+		"version": {version, func() proto.Message {
+			pb := usedVersion()
+			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(fsm.Finish{}, version.SignOff, false)})
+			return pb
+		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"destruction_held_for": {"Held"},
-			"exported_at":          {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
+			"destruction_held_for": {"Held"}, "finish": {"SignOff"},
+			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
 				"Tainted":      "only the state machine looks at it",
 				"Aliases":      "likewise",
 				"ChangedIndex": internal,
-				"Before":       internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
+				"WrittenAt":    "its dependants have it", "DestroyIfFinished": internal, "Spared": internal,
+				"PublishFor": "the steps say what follows", "IssuedUntil": "likewise", "NotBefore": "likewise",
+				"Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) },
@@ -97,6 +106,7 @@ func conversions() map[string]conversion {
 			map[string]string{"Keeps": "restart_keepers of the other nodes", "Alerts": "the status has those that the caller may see",
 				"Notices": "among the alerts of the status"}},
 		"fitness":   {fitness, func() proto.Message { return fitnessToPB(fitness) }, nil, nil},
+		"host":      {hostCheck, func() proto.Message { return hostCheckToPB(*hostCheck) }, nil, nil},
 		"node link": {path, func() proto.Message { return nodeLinkToPB(*path) }, nil, nil},
 		"node": {node, func() proto.Message { return nodeToPB(*node) }, map[string][]string{
 			"addr": {"APIAddr"}, "hsm": {"Device"}, "hsm_library": {"Device"}, "hardware_safe": {"Device"}, "algorithms": {"Device"}, "lacks": {"Device"},
@@ -258,7 +268,9 @@ func fill(v reflect.Value, seed *int) {
 		v.SetMapIndex(key, value)
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(v.Field(i), seed)
+			if v.Field(i).CanSet() { // no converter can read an unexported field
+				fill(v.Field(i), seed)
+			}
 		}
 	default:
 		panic("a field of kind " + v.Kind().String() + ": teach fill what to put there")
@@ -385,10 +397,12 @@ func TestChangeFromPB(t *testing.T) {
 	r := &vaultpb.ChangeKeyRequest{
 		RequestId: "id", Name: "a/b", Version: 7, Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "lost laptop",
 		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true, OverrideInUse: true,
+		IfFinished: true,
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := fsm.ChangeKey{Name: "a/b", Version: 7, Action: fsm.ActionCompromise, Reason: "lost laptop", OccurredAt: fsm.TimeOf(at), After: 36 * time.Hour}
 	want.RefuseSignatures, want.OverrideInUse = true, true
+	want.IfFinished = true
 	if diff := cmp.Diff(want, changeFromPB(r)); diff != "" {
 		t.Error(diff)
 	}

@@ -136,13 +136,14 @@ var actions = map[vaultpb.KeyAction]fsm.Action{
 	vaultpb.KeyAction_KEY_ACTION_DESTROY:        fsm.ActionDestroy,
 	vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY: fsm.ActionCancelDestroy,
 	vaultpb.KeyAction_KEY_ACTION_ACTIVATE:       fsm.ActionActivate,
+	vaultpb.KeyAction_KEY_ACTION_REOPEN:         fsm.ActionReopen,
 }
 
 func changeFromPB(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
 	return fsm.ChangeKey{
 		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Action: actions[r.GetAction()], Reason: r.GetReason(),
 		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()), RefuseSignatures: r.GetRefuseSignatures(),
-		OverrideInUse: r.GetOverrideInUse(),
+		OverrideInUse: r.GetOverrideInUse(), IfFinished: r.GetIfFinished(),
 	}
 }
 

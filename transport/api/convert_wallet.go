@@ -199,7 +199,7 @@ func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
 		Time: stamp(e.SignedAt()), By: string(e.Actor), Kind: string(t.Kind), ChainId: t.ChainID, Id: t.ID, From: t.From, Nonce: t.Nonce,
 		MaxFee: t.MaxFee, Contract: t.Contract, Method: t.Method, WithdrawalId: t.Withdrawal, Replaces: t.Replaces, Approved: t.Approved,
 		Rescue: e.Action == fsm.OpSignRescue, Owner: t.Owner, Memo: t.Memo, Delegation: delegation,
-		ExpiresAt: expiration(t.Validity.Expiration), Blockhash: t.Validity.Blockhash,
+		ExpiresAt: expiration(t.Validity.Expiration), Blockhash: t.Validity.Blockhash, References: t.References,
 		Inputs: each(t.Inputs, func(c fsm.SignedCoin) *vaultpb.WalletCoin {
 			return &vaultpb.WalletCoin{Outpoint: c.Name, Path: c.Path, Amount: c.Amount}
 		}),

@@ -43,6 +43,9 @@ func (s issuersServer) ListIssuers(ctx context.Context, r *vaultpb.ListIssuersRe
 // SetIssuer implements vaultpb.IssuersServer.
 func (s issuersServer) SetIssuer(ctx context.Context, r *vaultpb.SetIssuerRequest) (*vaultpb.IssuerReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuerReply, error) {
+		if r.AutoRenew != nil || r.GetRenewalLife() != nil {
+			return issuerReply(s.setRenewal(ctx, c, r))
+		}
 		return issuerReply(s.vault.Issuers.Set(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), r.Url, r.GetChain()))
 	})
 }
@@ -89,6 +92,7 @@ func (s issuersServer) CheckIssuer(ctx context.Context, r *vaultpb.CheckIssuerRe
 	return as(ctx, func(c policy.Principal) (*vaultpb.CheckIssuerReply, error) {
 		plan := issuer.Plan{Name: fsm.KeyName(r.GetName()), Issues: fsm.Issues(r.GetIssues()), Class: r.GetClass()}
 		plan.URL, plan.Chain = r.GetUrl(), r.GetChain()
+		plan.AutoRenew = r.GetAutoRenew()
 		if a := r.GetCertificate(); a != nil {
 			plan.Certificate, plan.RequestID = new(authorityFromPB(a)), fsm.RequestID(a.GetRequestId())
 		}
@@ -178,7 +182,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 		return nil, err
 	}
 	byVersion, urgent := i.Warnings()
-	pb := briefIssuerToPB(i, urgent)
+	pb := addRenewal(briefIssuerToPB(i, urgent), i)
 	pb.TrustingRules, pb.TrustingProviders = i.TrustedBy()
 	pb.Certificates, pb.Templates = each(i.Chains, chainToPB), each(i.Templates, templateToPB)
 	for n, c := range i.Chains {
@@ -190,7 +194,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 
 func listedIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {
 	_, urgent := i.Warnings()
-	return briefIssuerToPB(i, urgent)
+	return addRenewal(briefIssuerToPB(i, urgent), i)
 }
 
 func briefIssuerToPB(i issuer.Issuer, warnings []string) *vaultpb.Issuer {
@@ -198,7 +202,7 @@ func briefIssuerToPB(i issuer.Issuer, warnings []string) *vaultpb.Issuer {
 	signing, _ := issuers.Signing(i.Key)
 	return &vaultpb.Issuer{
 		Name: string(i.Key), Issues: string(i.Record.Issues), Url: i.URL, Version: uint32(signing.Version), NotAfter: stamp(issuers.End(i.Record, signing)), Warnings: warnings,
-		Imported: i.Imported(),
+		Imported: i.Imported(), Stopped: i.Stopped(),
 	}
 }
 

@@ -19,6 +19,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Keys_ChangeKey_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_CheckKeyChange_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_ListDependants_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_SignOff_FullMethodName:         {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_WithdrawSignOff_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_GetPublicKey_FullMethodName:    {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Keys_SetBudget_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_ReleaseKeys_FullMethodName:     {Cost: pipeline.Heavy, Relayed: true},
@@ -71,6 +73,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Objects_GetObjectFolder_FullMethodName: {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Objects_SetObjectFolder_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 
+	vaultpb.Cluster_ListCalendar_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_Status_FullMethodName:            {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Cluster_AcknowledgeAlert_FullMethodName:  {Cost: pipeline.Heavy},
 	vaultpb.Cluster_ListNodes_FullMethodName:         {Cost: pipeline.Heavy},

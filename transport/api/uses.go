@@ -71,6 +71,9 @@ func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 	}
 	switch e.Kind {
 	case usage.KindGap:
+		if e.Missing == 0 { // the reader may see only some keys
+			return missing("uses up to this point, which may be of any key")
+		}
 		return missing(fmt.Sprintf("%d uses up to this point, because the usage log or its disk was full", e.Missing))
 	case usage.KindCrash:
 		return missing("possibly the uses in the last half second before the node was killed, crashed or lost power")

@@ -114,6 +114,7 @@ func (c Config) GoString() string { return c.String() }
 // certificate, and learns from the node that it needs one.
 //
 // A client that was made so reads the files again when its certificate, or a node's, is refused: whoever renews them need not start the program again.
+// It also takes up a renewed certificate of the same identity within 30 seconds.
 func (c *Config) LoadFiles(caFile, certFile, keyFile string) error {
 	ca, err := textfile.ReadPEM(caFile)
 	if err != nil {

@@ -146,10 +146,22 @@ func (e *endpoint) explained(err error) error {
 	case errors.As(f.err, &x509.UnknownAuthorityError{}):
 		return kind.New(kind.Unauthenticated, "the CA certificate belongs to another cluster than the node that answers there: "+f.err.Error(), map[string]string{
 			kind.MetaTry: "check CONCLAVE_CACERT (--cacert) and CONCLAVE_ADDR (--addr): both must be of your cluster"})
+	case expired(f.err):
+		return kind.New(kind.Unauthenticated, f.err.Error(), map[string]string{kind.MetaTry: afterOutage})
 	case f.impostor:
 		return kind.New(kind.Unauthenticated, f.err.Error(), map[string]string{kind.MetaTry: "check CONCLAVE_ADDR (--addr): it has to name nodes of your cluster that serve clients"})
 	}
 	return kind.New(kind.Unavailable, f.err.Error(), nil)
+}
+
+// afterOutage is the advice when a node's certificate has expired. Nodes renew theirs only while they are unsealed.
+const afterOutage = "check this machine's clock and CA certificate. If the cluster was off or sealed for weeks: first custodians " +
+	"unseal it, then they appoint an administrator if none is left, who confirms the clock and replaces expired credentials. " +
+	"The steps are in: conclave help long-outage"
+
+func expired(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
 }
 
 // impostor reports whether the last connection failed because we refused the server's certificate.

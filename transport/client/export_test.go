@@ -10,3 +10,10 @@ func SameSlot(a, b string) bool { return slotOf(a) == slotOf(b) }
 
 // SlowCall is how long a call waits before it logs that it has no answer.
 const SlowCall = slowCall
+
+// LookAgain makes the next call look for a renewed certificate.
+func (c *Client) LookAgain() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.caller.looked.Store(0)
+}

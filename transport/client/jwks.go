@@ -20,8 +20,9 @@ import (
 // the format [JWS].
 //
 // The set has the active and deactivated versions, and pre-active versions, which verifiers should know before they sign.
-// It omits versions that are compromised (also under another name), suspended, scheduled for destruction or destroyed, and it is empty
-// while the key is suspended, held or locked down. An empty set is not an error, because it must replace the published one.
+// It omits versions that are finished, compromised (also under another name), suspended, scheduled for destruction or destroyed.
+// It is empty while the key is suspended, held or locked down. An empty set is not an error, because it must
+// replace the published one.
 func (k Keys) JWKS(ctx context.Context, name string) (json.RawMessage, error) {
 	reply, err := k.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
 	if err != nil {
@@ -60,6 +61,7 @@ func trustedVersions(reply *vaultpb.KeyReply) (versions []uint32) {
 	for _, v := range key.GetVersions() {
 		state := KeyState(v.GetState())
 		usable := state == KeyActive || state == KeyDeactivated || (state == KeyPreActive && !keySuspended)
+		usable = usable && !v.GetFinish().GetFinished()
 		if usable && v.GetSuspendedIndex() == 0 && !slices.Contains(reply.GetStolenTwins(), v.GetVersion()) {
 			versions = append(versions, v.GetVersion())
 		}

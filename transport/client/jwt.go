@@ -18,7 +18,7 @@ type JWTSigner struct {
 	suite   suite
 }
 
-// JWTSigner returns a signer for the version of a key that is primary now, so get another one after a rotation. alg is a JWS algorithm
+// JWTSigner returns a signer for the version of a key that is primary now; see [Client.FollowJWTSigner]. alg is a JWS algorithm
 // that fits the key, such as "ES256", "RS256", "PS256" or "EdDSA". The signer works until ctx is done.
 func (c *Client) JWTSigner(ctx context.Context, name, alg string) (*JWTSigner, error) {
 	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})

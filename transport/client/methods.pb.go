@@ -57,6 +57,17 @@ func (c *Client) ListDependants(ctx context.Context, in *vaultpb.ListDependantsR
 	return invoke[vaultpb.ListDependantsReply](ctx, c, vaultpb.Keys_ListDependants_FullMethodName, in, opts)
 }
 
+// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
+// the right sign-off or the right and approvals to destroy the key.
+func (c *Client) SignOff(ctx context.Context, in *vaultpb.SignOffRequest, opts ...grpc.CallOption) (*vaultpb.SignOffReply, error) {
+	return invoke[vaultpb.SignOffReply](ctx, c, vaultpb.Keys_SignOff_FullMethodName, in, opts)
+}
+
+// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+func (c *Client) WithdrawSignOff(ctx context.Context, in *vaultpb.WithdrawSignOffRequest, opts ...grpc.CallOption) (*vaultpb.KeyReply, error) {
+	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_WithdrawSignOff_FullMethodName, in, opts)
+}
+
 // GetPublicKey returns the public key of a key version.
 func (c *Client) GetPublicKey(ctx context.Context, in *vaultpb.GetPublicKeyRequest, opts ...grpc.CallOption) (*vaultpb.PublicKeyReply, error) {
 	return invoke[vaultpb.PublicKeyReply](ctx, c, vaultpb.Keys_GetPublicKey_FullMethodName, in, opts)
@@ -286,6 +297,11 @@ func (c *Client) Status(ctx context.Context, in *vaultpb.StatusRequest, opts ...
 	return invoke[vaultpb.StatusReply](ctx, c, vaultpb.Cluster_Status_FullMethodName, in, opts)
 }
 
+// ListCalendar lists by date what ends within a period, and everything that an alert announces, as far as the caller may read it.
+func (c *Client) ListCalendar(ctx context.Context, in *vaultpb.ListCalendarRequest, opts ...grpc.CallOption) (*vaultpb.ListCalendarReply, error) {
+	return invoke[vaultpb.ListCalendarReply](ctx, c, vaultpb.Cluster_ListCalendar_FullMethodName, in, opts)
+}
+
 // AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
 func (c *Client) AcknowledgeAlert(ctx context.Context, in *vaultpb.AcknowledgeAlertRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {
 	return invoke[vaultpb.OrderReply](ctx, c, vaultpb.Cluster_AcknowledgeAlert_FullMethodName, in, opts)
@@ -435,8 +451,8 @@ func (c *Client) WhoCan(ctx context.Context, in *vaultpb.WhoCanRequest, opts ...
 	return invoke[vaultpb.WhoCanReply](ctx, c, vaultpb.Access_WhoCan_FullMethodName, in, opts)
 }
 
-// ReplayUses summarises the usage logs. If the request includes a change of grants, the change is not applied, and the summary covers
-// only the uses that it would have refused.
+// ReplayUses says who used which keys, from the nodes' usage summaries. If the request includes a change, the change is not
+// applied, and the reply has only the uses that it would have refused.
 func (c *Client) ReplayUses(ctx context.Context, in *vaultpb.ReplayUsesRequest, opts ...grpc.CallOption) (*vaultpb.ReplayUsesReply, error) {
 	return invoke[vaultpb.ReplayUsesReply](ctx, c, vaultpb.Access_ReplayUses_FullMethodName, in, opts)
 }
@@ -815,12 +831,13 @@ func (c *Client) SignRoster(ctx context.Context, in *vaultpb.SignRosterRequest, 
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_SignRoster_FullMethodName, in, opts)
 }
 
-// StartAppointment proposes a new administrator. The certificate becomes valid once a threshold of custodians has signed.
+// StartAppointment proposes a new administrator, or new certificates for expired approvers. A certificate becomes valid once a
+// threshold of custodians has signed.
 func (c *Client) StartAppointment(ctx context.Context, in *vaultpb.StartAppointmentRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_StartAppointment_FullMethodName, in, opts)
 }
 
-// SignAppointment submits a custodian's signature on the appointment of an administrator.
+// SignAppointment submits a custodian's signature on the appointment of an administrator or of approvers.
 func (c *Client) SignAppointment(ctx context.Context, in *vaultpb.SignAppointmentRequest, opts ...grpc.CallOption) (*vaultpb.CeremonyReply, error) {
 	return invoke[vaultpb.CeremonyReply](ctx, c, vaultpb.Ceremonies_SignAppointment_FullMethodName, in, opts)
 }

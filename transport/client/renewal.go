@@ -4,26 +4,35 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// A program outlives its certificate. Whoever renews that replaces the files that LoadFiles has read. They are read again when the caller, or a node, is refused: until
-// then the former certificates are good, and a refusal is the one sign that does not depend on clocks.
+// A program outlives its certificate, and a renewal replaces the files that LoadFiles has read. They are read again when the
+// caller or a node is refused, which does not depend on clocks. A renewed certificate is also taken up before that, or the
+// cluster would report the old one as still in use.
+
+// lookEvery is how often calls look for a renewed certificate.
+const lookEvery = 30 * time.Second
 
 // caller is by what the nodes know this client, and it the nodes.
 type caller struct {
 	Config
-	tls   credentials.TransportCredentials
-	token bearer // nil: it has none
+	tls    credentials.TransportCredentials
+	token  bearer       // nil: it has none
+	looked atomic.Int64 // Unix time of the last look for a renewed certificate
 }
 
 func newCaller(cfg Config) (by *caller, err error) {
 	by, shown := &caller{Config: cfg}, cfg
+	by.looked.Store(time.Now().Unix())
 	if cfg.APIToken != "" {
 		if shown.Certificate, by.token, err = cfg.showToken(); err != nil {
 			return nil, err
@@ -83,6 +92,9 @@ func (c *Client) renewing(ctx context.Context, call func(by *caller) error) erro
 		c.mu.Lock()
 		by := c.caller
 		c.mu.Unlock()
+		if cfg, found := by.renewal(); found && c.replace(by, cfg, nil) {
+			continue
+		}
 		err := call(by)
 		if kind.Of(err) != kind.Unauthenticated || ctx.Err() != nil || !c.renewed(by) {
 			return err
@@ -93,6 +105,31 @@ func (c *Client) renewing(ctx context.Context, call func(by *caller) error) erro
 // renewed reports whether there are other certificates than those of a caller who was refused. If so, every connection is made anew; calls under way on the former ones are repeated.
 func (c *Client) renewed(refused *caller) bool {
 	cfg, err := refused.reload()
+	return c.replace(refused, cfg, err)
+}
+
+// renewal returns the configuration with a later certificate of the same identity, if it is time to look and the files have one.
+func (by *caller) renewal() (Config, bool) {
+	old := by.Certificate.Leaf
+	if by.source == nil || old == nil || by.token != nil {
+		return Config{}, false
+	}
+	now := time.Now()
+	last := by.looked.Load()
+	if now.Sub(time.Unix(last, 0)).Abs() < lookEvery || !by.looked.CompareAndSwap(last, now.Unix()) {
+		return Config{}, false
+	}
+	cfg, err := by.reloadCertificates()
+	next := cfg.Certificate.Leaf
+	if err != nil || next == nil || !next.NotAfter.After(old.NotAfter) || next.NotBefore.After(now) {
+		return Config{}, false
+	}
+	sameURI := func(a, b *url.URL) bool { return a.String() == b.String() }
+	return cfg, len(old.URIs) > 0 && slices.EqualFunc(old.URIs, next.URIs, sameURI)
+}
+
+// replace takes the result of reading a caller's files again, and reports whether the client now has another caller.
+func (c *Client) replace(refused *caller, cfg Config, err error) bool {
 	next := &caller{}
 	if err == nil {
 		next, err = newCaller(cfg)

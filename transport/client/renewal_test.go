@@ -8,11 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
 // TestAProgramOutlivesItsCertificate: its files are replaced while it runs, one after the other, and it goes on when the first certificate has ended.
@@ -123,5 +126,45 @@ func TestACertificateThatWasGivenStays(t *testing.T) {
 	})
 	if _, err := c.ListKeys(t.Context(), &vaultpb.ListKeysRequest{}); kind.Of(err) != kind.Unauthenticated {
 		t.Errorf("%s: %v", kind.Of(err), err)
+	}
+}
+
+func TestARenewedCertificateIsTakenUpBeforeTheOldOneExpires(t *testing.T) {
+	home := transporttest.Start(t, "n1")
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	transporttest.Files(t, home.Issue(fsm.RoleUser, "app", time.Hour, 0), at("app.crt"), at("app.key"))
+	check(os.WriteFile(at("ca.crt"), home.CA(), 0o600))
+	cfg := client.Config{Addresses: home.Addresses()}
+	check(cfg.LoadFiles(at("ca.crt"), at("app.crt"), at("app.key")))
+	c, err := client.New(cfg)
+	check(err)
+	t.Cleanup(func() { _ = c.Close() })
+	for _, name := range []string{"other", "app"} {
+		next := home.Issue(fsm.RoleUser, name, 2*time.Hour, 0)
+		transporttest.Files(t, next, at("app.crt"), at("app.key"))
+		var calls errgroup.Group // those under way must not fail
+		calls.SetLimit(4)
+		for i := range 40 {
+			if i == 20 {
+				c.LookAgain()
+			}
+			calls.Go(func() error {
+				_, err := c.ListKeys(t.Context(), &vaultpb.ListKeysRequest{})
+				return err
+			})
+		}
+		check(calls.Wait())
+		n := home.Node("n1")
+		check(n.Calls.Report(t.Context()))
+		if used := !n.Replica.State().CredentialUse(pki.Serial(next.Leaf)).Last().IsZero(); used != (name == "app") {
+			t.Errorf("the certificate of %s was used: %t", name, used)
+		}
 	}
 }

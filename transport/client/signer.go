@@ -21,7 +21,8 @@ import (
 // cryptosigner.Opaque of go-jose. Each signature is made by a node, and needs ctx to last.
 // For golang-jwt, use [Client.JWTSigner].
 //
-// It stays with the version that is primary now, because its public half is in somebody's hands. After a rotation make another one.
+// It stays with the version that is primary now, because others rely on its public key. For a key that rotates,
+// use [Client.FollowSigner].
 //
 // An ECDSA key signs digests of the hash that fits its curve (P-256 SHA-256, P-384 SHA-384) and returns ASN.1 DER. So a tls.Certificate for P-384 and TLS 1.2 needs
 // SupportedSignatureAlgorithms. An RSA key signs digests of SHA-256, SHA-384 and SHA-512, by PKCS #1 v1.5 or with rsa.PSSOptions; an Ed25519 key messages. The standard

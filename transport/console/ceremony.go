@@ -40,6 +40,12 @@ type roomView struct {
 	Past     []held
 }
 
+// reappointed is an approver who is to get a new certificate.
+type reappointed struct {
+	Record      *vaultpb.Certificate
+	Fingerprint string
+}
+
 // held is a ceremony, with nothing of its shares: not even the encrypted ones reach a template.
 type held struct {
 	Command suggest.Part // the words after conclave ceremony
@@ -51,7 +57,8 @@ type held struct {
 	Roster                                                  *vaultpb.Roster
 	Appointed                                               *vaultpb.Certificate
 	Sole                                                    bool
-	Fingerprint                                             string      // of the appointed key
+	Fingerprint                                             string // of the appointed key
+	Reappointed                                             []reappointed
 	Admitted                                                [][2]string // names and fingerprints of new nodes
 	Seats                                                   []seat
 	Nodes                                                   []progress
@@ -132,7 +139,9 @@ func (room roomView) heldOf(c *vaultpb.Ceremony) held {
 	if h.Expected != "" && !open(c) {
 		h.Phase, h.Expected = "expired", ""
 	}
-	if a := c.GetAppointment(); a != nil {
+	if a := c.GetAppointment(); len(a.GetApprovers()) > 0 {
+		h.reappointment(a.GetApprovers())
+	} else if a != nil {
 		key, _ := fsm.ParseFingerprint(a.GetRecord().GetKeySha256())
 		h.Appointed, h.Sole, h.Fingerprint = a.GetRecord(), a.GetSole(), key.Spoken(" ")
 		if h.Command = h.Command.With("--request FILE"); h.Sole {
@@ -211,4 +220,17 @@ func doneBy(name string, c *vaultpb.Ceremony) (done []string) {
 		return s.GetWho() == name || string(fsm.WhoOf(fsm.Actor(s.GetWho()))) == "custodian/"+name
 	}))
 	return done
+}
+
+func (h *held) reappointment(approvers []*vaultpb.Reappointment) {
+	h.Title = "Reappoint expired approvers"
+	for _, a := range approvers {
+		key, _ := fsm.ParseFingerprint(a.GetRecord().GetKeySha256())
+		h.Reappointed = append(h.Reappointed, reappointed{a.GetRecord(), key.Spoken(" ")})
+		file := a.GetRecord().GetName() + ".csr"
+		if role := a.GetRecord().GetRole(); role != string(fsm.RoleUser) {
+			file = role + "=" + file
+		}
+		h.Command = h.Command.With("--approver %s", file)
+	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -79,6 +78,11 @@ var changes = []keyChange{
 		will: "Cancel destruction of %s", did: "Cancelled the destruction of %s",
 		Does: "It is again what it was before: suspended, deactivated or compromised. A deactivated KMIP object becomes usable again.",
 	},
+	{
+		Name: "reopen", Label: "Reopen", action: vaultpb.KeyAction_KEY_ACTION_REOPEN, Reason: true,
+		will: "Reopen %s", did: "Reopened %s",
+		Does: "A version whose recipient period has ended decrypts again, if its class now allows that. It stays deactivated.",
+	},
 }
 
 // anyReason stands in a check for the one that is yet to be typed.
@@ -109,11 +113,16 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		o.Factor = p.Factor
 		return o, err
 	}
-	for _, rule := range reply.GetNeeds() {
-		needs := fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}
-		o.Needs = append(o.Needs, "approval by "+needs.Quota())
-	}
+	o.Needs = approvalsNeeded(reply.GetNeeds())
 	return o, err
+}
+
+func approvalsNeeded(rules []*vaultpb.Approval) (all []string) {
+	for _, rule := range rules {
+		needs := fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}
+		all = append(all, "approval by "+needs.Quota())
+	}
+	return all
 }
 
 // checkRotation cannot try one: that would take an HSM's new key.
@@ -169,7 +178,9 @@ func changedVersions(before, after *vaultpb.Key, only uint32) (numbers []uint32)
 	}
 	for _, is := range after.GetVersions() {
 		was := old[is.GetVersion()]
-		sameDates := proto.Equal(is.GetDestroyAt(), was.GetDestroyAt()) && proto.Equal(is.GetCompromisedAt(), was.GetCompromisedAt())
+		sameDates := proto.Equal(is.GetDestroyAt(), was.GetDestroyAt()) &&
+			proto.Equal(is.GetCompromisedAt(), was.GetCompromisedAt()) &&
+			proto.Equal(is.GetProcessingEndedAt(), was.GetProcessingEndedAt())
 		if is.GetState() != was.GetState() || is.GetSuspendedIndex() != was.GetSuspendedIndex() || !sameDates {
 			numbers = append(numbers, is.GetVersion())
 		}
@@ -272,10 +283,8 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 
 // afterRotation is what a new version does not settle.
 func afterRotation(k *vaultpb.Key) (all []string) {
-	if k.GetIssues() == string(fsm.IssuesX509) {
-		all = append(all, "The authority goes on issuing with the version that it has, until the new one gets a certificate: conclave help ca")
-	} else if hsm.Algorithm(k.GetAlgorithm()).Asymmetric() {
-		all = append(all, "Anyone who has the public key needs the new one.")
+	if harm := advice.RotationHarm(k, false); harm != "" {
+		all = append(all, sentence(harm)+".")
 	}
 	if k.GetLockdown() != "" {
 		all = append(all, "The lockdown suspends the new version, too.")

@@ -113,6 +113,8 @@ func newConsole(conn grpc.ClientConnInterface) *Console {
 
 		"POST acknowledge": acknowledge, "GET usage": usagePage, "GET remedy": remedyPage, "POST remedy": applyRemedy,
 		"GET create": createPage, "POST create": create, "GET setting": settingPage, "POST setting": saveSetting,
+		"GET calendar": calendarPage, "GET sign-off": signOffPage, "POST sign-off": signOff,
+		"GET withdraw-sign-off": withdrawalPage, "POST withdraw-sign-off": withdrawSignOff,
 		"GET keys.csv": downloadKeys, "GET log.csv": downloadLog, "GET usage.csv": downloadUsage,
 	} {
 		c.handle(pattern, show)

@@ -285,7 +285,7 @@ func TestLookingLeavesNoRefusals(t *testing.T) {
 		v.get("keys?q=HERS").says("hers", sees[0]).get("key?name=hers").says("note=<script>", sees[1]).get("ceremonies").says(sees[2]).get("log").says(sees[3])
 		v.get("requests?all=on").says("Nothing waits").get("you").says("You have none").get("proof?name=hers").says("has no others")
 		v.get("keys?old=on").get("create").get("setting?name=hers&set=class&class=critical").get("log.csv").get("usage.csv")
-		v.get("people").get("grants").get("keys?sort=-last-used").says(sees[0])
+		v.get("people").get("calendar").get("grants").get("keys?sort=-last-used").says(sees[0])
 		v.get("key?name=others").get("proof?name=others").get("change?name=others&do=suspend")
 		if v.get("change?name=hers&do=suspend"); role != fsm.RoleAdministrator {
 			v.says("The cluster would refuse", "!Reason, for the log")

@@ -15,6 +15,7 @@
 //	folders.go    the list's folders            oldversions.go its view of replaced versions        download.go  lists as CSV
 //	change.go     a change of state             settings.go   class, owner and rotation             create.go    a new key
 //	permission.go what a form needs             outcome.go    what a form did
+//	signoff.go    sign-offs and withdrawals     finish.go     which versions they apply to
 //	verdict.go    whether all is well           events.go     misuse and its remedies
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
 //	findings.go   alerts and warnings, each once                                                    limits.go    a wallet's limits as bars

@@ -91,7 +91,8 @@ func downloadLog(v *visit) error {
 
 func downloadUsage(v *visit) error {
 	q, _, err := v.usageFilter().request()
-	if err := cmp.Or(v.demand(string(fsm.ReadUses), usageReaders), err); err != nil {
+	_, refusal := v.demandUses(q.GetKey())
+	if err := cmp.Or(refusal, err); err != nil {
 		return err
 	}
 	return download(v, "usage", "conclave usage list --csv", sheet.Uses, func(token string) (sheetPage[*vaultpb.Use], error) {

@@ -62,6 +62,7 @@ type keysView struct {
 	Folders                  []string
 	FoldersFrom, MoreFolders string // page tokens
 	Keys                     []*vaultpb.Key
+	Issuers                  map[string]issuerHealth
 	Versions                 []*vaultpb.VersionDependants // in the view of old versions
 	Total                    uint64                       // on all pages of a sorted list
 	Unsorted                 bool                         // the node has ignored Sort
@@ -106,6 +107,9 @@ func keysPage(v *visit) error {
 	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
 		view.Problem, view.Next = message(err), ""
 	} else if err != nil {
+		return err
+	}
+	if view.Issuers, err = v.issuersHealth(view.Keys); err != nil {
 		return err
 	}
 	f := frame{Title: "Keys", Section: "keys"}

@@ -26,11 +26,13 @@ type keyView struct {
 	Halted          bool       // no node uses keys
 	Oversees        bool       // the visitor may know who else uses it
 	Public          *publicKey // nil: the key has none
+	Issuer          issuerHealth
 	Rows            []versionRow
 	Older           uint32           // the version with which the next page of rows begins; 0: there is none
 	Gaps            []advice.Finding // in the record of who uses the versions
 	Access          access
 	Changes         []offer
+	SignsOff        bool            // the visitor may sign off versions, and withdraw that
 	Sets            map[string]bool // the settings that the visitor may change
 	Chart           *chart          // nil: the visitor may not read the usage logs
 	History, Folded []moment        // the newest first
@@ -92,6 +94,9 @@ func keyPage(v *visit) error {
 	if view.Public, err = v.publicKey(k); err != nil {
 		return err
 	}
+	if view.Issuer, err = v.issuerHealth(k); err != nil {
+		return err
+	}
 	if view.Access, err = v.access(k, view.Oversees); err != nil {
 		return err
 	}
@@ -112,6 +117,9 @@ func keyPage(v *visit) error {
 // offerChanges finds what the visitor can do with the whole key.
 func (v *visit) offerChanges(view *keyView) error {
 	for _, c := range changes {
+		if c.action == vaultpb.KeyAction_KEY_ACTION_REOPEN { // only a version's row offers it, because few keys need it
+			continue
+		}
 		o, err := v.check(c, view.Key, &vaultpb.ChangeKeyRequest{Name: view.GetName(), Action: c.action, Reason: anyReason})
 		if err != nil {
 			return err

@@ -107,6 +107,18 @@ func controls(c *vaultpb.Class) string {
 	if every := c.GetRotateEvery().AsDuration(); every > 0 {
 		all = append(all, "rotation every "+plain.Duration(every))
 	}
+	if period := c.GetRecipientPeriod().AsDuration(); period > 0 {
+		all = append(all, "recipient period "+plain.Duration(period))
+	}
+	if lifetime := c.GetDataLifetime().AsDuration(); lifetime > 0 {
+		all = append(all, "data lifetime "+plain.Duration(lifetime))
+	}
+	if ahead := c.GetPublishBefore().AsDuration(); ahead > 0 {
+		all = append(all, "public keys appear "+plain.Duration(ahead)+" ahead")
+	}
+	if after := c.GetAutoDestroy().AsDuration(); after > 0 {
+		all = append(all, "finished versions are destroyed after "+plain.Duration(after))
+	}
 	all = append(all, c.GetUsageLog()+" usage log", "destruction waits "+plain.Duration(c.GetMinDestroyWait().AsDuration()))
 	return strings.Join(all, ", ")
 }
@@ -169,7 +181,7 @@ func (v *visit) previewClass(view *settingView) error {
 	if answer := advice.AskDependants(v.ctx(), v, q, advice.KeyPatience); answer.Warns() {
 		view.Findings = answer.Findings()
 	}
-	if may, err := v.may(string(fsm.CheckClass), ""); !may {
+	if may, err := v.may(string(fsm.CheckClass), ""); err != nil || (!may && !view.Offered()) {
 		return err
 	}
 	view.Check, err = v.CheckClass(v.ctx(), &vaultpb.CheckClassRequest{Key: view.Key.GetName(), Class: &vaultpb.Class{Name: chosen}})

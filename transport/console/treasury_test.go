@@ -139,15 +139,16 @@ func TestAnApprovedTransferIsRebuiltIfItsBlockExpires(t *testing.T) {
 			Limits: []*vaultpb.WalletLimit{{Asset: "SOL", To: []string{"any"}, PerPeriod: "9", ApprovalAbove: "1"}},
 		}},
 	}}))
-	// The sender, the recipient, the System program, the blockhash, and a transfer of 2^32 lamports.
-	const message = "01000103%x%064x%064x%064x" + "01020200010c020000000000000001000000"
-	transfer := fmt.Sprintf(message, base58.Decode(created.GetWallet().GetAddress()), 7, 0, 9)
+	// The sender, the recipient, the System program, a reference, the blockhash, and a transfer of 2^32 lamports.
+	const message = "01000204%x%064x%064x%x%064x" + "0102030001030c020000000000000001000000"
+	const reference = "AByCTxLPRZPoyK22KdMxa3xkCbcNbeNWzVeEvh6UcJs9"
+	transfer := fmt.Sprintf(message, base58.Decode(created.GetWallet().GetAddress()), 7, 0, base58.Decode(reference), 9)
 	expiring := w.waits(second(w.admin.SignTransaction(t.Context(), &vaultpb.SignTransactionRequest{Name: "sol", Transaction: transfer})))
 	lasting := w.waits(w.pay(1_000_000, supplier, ""))
 	w.approve(expiring)
 	w.approve(lasting)
 	v := loggedIn(t, w.Cluster, ada)
-	v.get("request?id="+expiring).says("with a fresh block", "!same command")
+	v.get("request?id="+expiring).says("with a fresh block", "!same command", "reference "+reference)
 	v.get("request?id="+lasting).says("same command", "!fresh block")
 }
 

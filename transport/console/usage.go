@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -53,7 +54,11 @@ func periodOf(value string) (period, error) {
 
 // keyChart returns nil for a visitor who may not read the usage logs. The key's page does without it if they cannot be read.
 func (v *visit) keyChart(name string) (*chart, error) {
-	if may, err := v.may(string(fsm.ReadUses), ""); !may {
+	may, err := v.may(string(fsm.ReadUses), "")
+	if !may && err == nil {
+		may, err = v.may(string(fsm.ReadKeyUses), name)
+	}
+	if !may {
 		return nil, err
 	}
 	v, cancel := v.limited(2 * glance)
@@ -75,6 +80,7 @@ type usageView struct {
 	Key, Who, Outcome, Period string
 	Chart                     *chart // nil on the pages after the first, which would count only a part
 	Missing                   []string
+	Partial                   bool           // the visitor sees only some keys
 	Uses                      []*vaultpb.Use // the newest first
 	Earlier, Later            string         // addresses; empty: there is no such page
 }
@@ -110,14 +116,51 @@ func (u usageView) request() (*vaultpb.ListUsesRequest, *chart, error) {
 	return q, c, nil
 }
 
-const usageReaders = "administrators, auditors, and anyone with a grant to read the usage logs"
+// demandUses is demand for the uses of a key, or of any key if the name is empty. It reports whether the visitor sees only some keys.
+func (v *visit) demandUses(key string) (partial bool, _ error) {
+	if all, err := v.may(string(fsm.ReadUses), ""); all || err != nil {
+		return false, err
+	}
+	paths, err := v.usagePaths(key)
+	if err != nil {
+		return false, err
+	}
+	for _, path := range paths {
+		if may, err := v.may(string(fsm.ReadKeyUses), path); may || (err != nil && kind.Of(err) != kind.InvalidArgument) {
+			return true, err
+		}
+	}
+	return false, kind.New(kind.Denied,
+		"this page is for administrators, auditors, and anyone who was granted the usage log of all keys or of a folder", nil)
+}
+
+// usagePaths returns the key if there is one, and otherwise the paths on which the visitor may have key.usage.
+func (v *visit) usagePaths(key string) (paths []string, _ error) {
+	if key != "" {
+		return []string{key}, nil
+	}
+	next := func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(v.ctx(), v.ListGrants, &vaultpb.ListGrantsRequest{PageSize: usePage}, next) {
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range page.GetItems() {
+			if !g.GetDeny() && slices.Contains(g.GetActions(), string(fsm.ReadKeyUses)) {
+				paths = append(paths, g.GetPath())
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(paths))), nil
+}
 
 func usagePage(v *visit) error {
-	if err := v.demand(string(fsm.ReadUses), usageReaders); err != nil {
+	view := v.usageFilter()
+	partial, err := v.demandUses(view.Key)
+	if err != nil {
 		return err
 	}
-	view := v.usageFilter()
-	err := v.findUses(&view)
+	view.Partial = partial
+	err = v.findUses(&view)
 	if err != nil && kind.Of(err) != kind.InvalidArgument && kind.Of(err) != kind.NotFound {
 		return err
 	}

@@ -180,6 +180,16 @@ func (v *visit) offerSteps(view *keyView) error {
 		case state == fsm.StateDeactivated && row.GetSuspendedFor() != "":
 			names = slices.Concat([]string{"resume"}, names)
 		}
+		if periodEnded(row.KeyVersion) {
+			names = slices.Concat([]string{"reopen"}, names)
+		}
+		if finishable(view.Key, row.KeyVersion) {
+			p, err := v.signOffPermission(view.GetName())
+			if err != nil {
+				return err
+			}
+			view.SignsOff = p.Offered()
+		}
 		for _, name := range names {
 			p, err := v.permission(changeNamed(name).right(), view.GetName())
 			if err != nil {

@@ -37,6 +37,8 @@ var words = template.FuncMap{
 
 	"lastUse": lastUse, "counted": plain.Count, "release": advice.Release, "keyKind": advice.KindName,
 	"place": advice.Place, "rotation": rotation, "controls": controls, "callers": callers, "lastUsedAt": advice.LastUse,
+	"finish": advice.FinishText, "finishable": finishable, "signedOff": signedOff, "periodEnded": periodEnded,
+	"nextStep": advice.Standing, "scheduleHarm": advice.ScheduleHarm,
 
 	"action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
 	"approvedBy": approval.ApprovedBy, "grouped": approval.Grouped, "checksummed": approval.Checksummed,

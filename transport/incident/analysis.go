@@ -118,7 +118,7 @@ func (a Analyst) Uses(ctx context.Context, req *vaultpb.ReplayUsesRequest, progr
 		if page.GetVersion() != req.GetVersion() {
 			return nil, errors.New("the node's release cannot tell versions apart here; upgrade it, or ask about the whole key")
 		}
-		all.CountedSince = page.GetCountedSince()
+		AddCoverage(all, page)
 		for _, sum := range page.GetItems() {
 			alike := [6]string{sum.GetPrincipal(), sum.GetAction(), sum.GetKey(), sum.GetAddress(), sum.GetNode(), sum.GetRefused()}
 			if line := lines[alike]; line != nil {
@@ -128,7 +128,8 @@ func (a Analyst) Uses(ctx context.Context, req *vaultpb.ReplayUsesRequest, progr
 			}
 		}
 		all.UsedGrants = slices.Compact(slices.Sorted(slices.Values(append(all.UsedGrants, page.GetUsedGrants()...))))
-		all.Index, all.Needs, all.Unanswered = page.GetIndex(), page.GetNeeds(), page.GetUnanswered()
+		all.Index = page.GetIndex()
+		all.Needs = page.GetNeeds()
 		progress()
 	}
 	slices.SortStableFunc(all.Items, func(a, b *vaultpb.UseSum) int { return cmp.Compare(b.GetCount(), a.GetCount()) })

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -22,6 +23,9 @@ const (
 	idPrefix     = "conclave/"
 	maxStateFile = 4 << 10
 	maxWrapped   = 256 // the cluster's ciphertext of a data key has less than 100 bytes
+
+	// headStartDivisor gives 0.3 s of an API server's 3 s, which leaves enough to pass over two silent nodes.
+	headStartDivisor = 10
 )
 
 // dataKey is what the plugin remembers, and the content of its state file. None of it is secret.
@@ -61,13 +65,24 @@ func (p *Plugin) current(ctx context.Context) (*dataKey, cipher.AEAD, error) {
 func (p *Plugin) follow(ctx context.Context, kept *dataKey) (*dataKey, cipher.AEAD, error) {
 	var opening sync.WaitGroup
 	defer opening.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	var aead cipher.AEAD
 	var openErr error
 	patience := timeLeft(ctx)
-	if kept.Wrapped != nil { // at the same time, since silent nodes delay both
-		opening.Go(func() { aead, openErr = p.open(ctx, kept) })
+	needed := make(chan struct{})
+	speculation, abandon := context.WithCancel(ctx)
+	defer abandon()
+	if kept.Wrapped != nil {
+		// Silent nodes delay both calls, so they overlap. But the kept key may be of a version that has been signed off since,
+		// and decrypting it would count as a need for that version. Asking for the key id therefore gets a head start.
+		headStart := time.After(patience / headStartDivisor)
+		opening.Go(func() {
+			select {
+			case <-needed:
+			case <-headStart:
+			case <-speculation.Done(): // the call below is then not sent
+			}
+			aead, openErr = p.open(speculation, kept)
+		})
 		patience /= 2
 	}
 	asking, stop := context.WithTimeout(ctx, patience)
@@ -76,6 +91,7 @@ func (p *Plugin) follow(ctx context.Context, kept *dataKey) (*dataKey, cipher.AE
 	next, err := p.latest(asking, kept)
 	switch {
 	case err == nil && next != kept:
+		abandon()
 		fresh, err := p.open(ctx, next) // nothing is written under a key that this caller cannot read back
 		if p.report(err, false); err != nil {
 			return kept, nil, err
@@ -85,6 +101,7 @@ func (p *Plugin) follow(ctx context.Context, kept *dataKey) (*dataKey, cipher.AE
 		p.report(err, false)
 		return next, nil, err
 	}
+	close(needed)
 	opening.Wait()
 	if openErr != nil {
 		p.report(openErr, false)

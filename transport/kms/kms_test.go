@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -212,6 +213,26 @@ func TestAFreshPluginNeedsOnlyDecryptOfOneNode(t *testing.T) {
 	w.decrypts(stateless, during)
 	if _, err := stateless.Status(w.call(), &kmsapi.StatusRequest{}); err == nil {
 		t.Error("a plugin without a data key says that it is well")
+	}
+}
+
+// A machine that was switched off during a rotation has a data key of the old version. Decrypting it would withdraw that version's
+// sign-off, or hold its destruction and raise a critical alert.
+func TestAnOldStateFileDoesNotUseTheOldVersion(t *testing.T) {
+	w := start(t)
+	w.keyID(w.plugin(w.state, 1))
+	w.rotate()
+	var decryptions atomic.Int32
+	w.Server("n1").Intercept(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, answer grpc.UnaryHandler) (any, error) {
+		if info.FullMethod == vaultpb.Crypto_Decrypt_FullMethodName {
+			decryptions.Add(1)
+		}
+		return answer(ctx, r)
+	})
+	// Without a deadline, a busy machine does not look like an outage.
+	w.must(w.plugin(w.state, 1).Status(t.Context(), &kmsapi.StatusRequest{}))
+	if n := decryptions.Load(); n != 1 {
+		t.Errorf("the plugin asked for %d decryptions, want only that of its new data key", n)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -40,6 +41,7 @@ type door struct {
 	record      *usage.Log // of refusals and reads
 	observer    observer
 	misuse      *misuse.Monitor
+	calls       *calendar.Calls
 	state       func() *fsm.State // this node's
 	refused     atomic.Uint64     // see Pipeline.Refused
 }

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -9,27 +10,38 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
+
+// reloadWait is how long a handshake waits for the files. A reload that takes longer completes in the background.
+const reloadWait = 2 * time.Second
 
 // HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It follows its two files.
 type HostCertificate struct {
 	host, certFile, keyFile string
 	log                     *slog.Logger
 
-	mu      sync.Mutex
-	current *tls.Certificate
-	read    [2]os.FileInfo // the files as they were at the last attempt to load them; nil for one that was missing
+	current atomic.Pointer[tls.Certificate]
+
+	mu   sync.Mutex     // with package stall, it allows one reload at a time
+	hung bool           // the last reload did not return in time
+	read [2]os.FileInfo // the files as they were at the last attempt to load them; nil for one that was missing
 }
 
 // LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
 func LoadHostCertificate(host, certFile, keyFile string, log *slog.Logger) (*HostCertificate, error) {
 	h := &HostCertificate{host: host, certFile: certFile, keyFile: keyFile, log: log}
-	h.read = h.stat()
-	return h, h.load()
+	return stall.Read(context.Background(), h.files(), func(string) (*HostCertificate, error) {
+		h.read = h.stat()
+		return h, h.load()
+	})
 }
+
+func (h *HostCertificate) files() string { return h.certFile + " or " + h.keyFile }
 
 func (h *HostCertificate) stat() (now [2]os.FileInfo) {
 	now[0], _ = os.Stat(h.certFile) // load reports what is wrong
@@ -55,7 +67,7 @@ func (h *HostCertificate) load() error {
 	if err != nil {
 		return fmt.Errorf("the certificate for %s in %s: %w", h.host, h.certFile, err)
 	}
-	h.current = &pair
+	h.current.Store(&pair)
 	return nil
 }
 
@@ -64,15 +76,26 @@ func (h *HostCertificate) load() error {
 func (h *HostCertificate) get() *tls.Certificate {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	err := stall.Within(context.Background(), h.files(), reloadWait, func() error {
+		h.reload()
+		return nil
+	})
+	if err != nil && !h.hung {
+		h.log.Warn("a host certificate was not reloaded, and the previous one stays in use", "err", err)
+	}
+	h.hung = err != nil
+	return h.current.Load()
+}
+
+func (h *HostCertificate) reload() {
 	if now := h.stat(); !unchanged(now[0], h.read[0]) || !unchanged(now[1], h.read[1]) {
 		h.read = now
 		if err := h.load(); err != nil {
 			h.log.Warn("a host certificate was not reloaded, and the previous one stays in use", "err", err)
 		} else {
-			h.log.Info("a host certificate was reloaded", "host", h.host, "not_after", h.current.Leaf.NotAfter)
+			h.log.Info("a host certificate was reloaded", "host", h.host, "not_after", h.current.Load().Leaf.NotAfter)
 		}
 	}
-	return h.current
 }
 
 // Leaf is the certificate that clients are shown now.

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -44,6 +45,7 @@ type visitor struct {
 	unbound []byte            // DER of the certificate, if it is a migrated one that had no recorded key when the connection was made
 	origin  *Origin           // of a request that passed RunAs; such a visitor is that request's alone
 	revoked bool              // serial is that of a revoked AWS credential, whose signature nobody can check
+	noted   atomic.Uint64     // see noteCredential
 	conn    *apiConn
 	exit    *exit // of the connection
 }

@@ -15,6 +15,7 @@ import (
 // observeMisuse shows an answered call to the monitor. err is the handler's own. Every protocol and every item of a batch comes here,
 // so an allowed use pays for two loads, and for one lookup while a key is marked as a decoy.
 func (d *door) observeMisuse(c *call, r *request, err error) {
+	d.noteCredential(cmp.Or(c.holder, r.visitor))
 	if d.misuse == nil {
 		return
 	}
@@ -40,6 +41,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 		seen.Key, seen.Versions, seen.Searched = noted.Name, noted.Versions, noted.Searched
 		if noted.Refusal != nil {
 			seen.Action = noted.Use
+			seen.Implied = true
 			seen.Err = noted.Refusal
 		}
 	}

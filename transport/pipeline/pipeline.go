@@ -82,7 +82,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 		node: cfg.Node, methods: maps.Clone(healthMethods), awaitIndex: control.AwaitIndex, awaitEither: control.AwaitIndexOr,
 		applied: control.Applied, current: control.Current, known: control.Known,
 		record: cfg.Vault.Uses.Log(), log: cfg.Logger, denials: refusal.NewRequests(cfg.Logger, "api"), bind: cfg.Vault.Members.Bind,
-		misuse: cfg.Vault.Misuse, state: control.State,
+		misuse: cfg.Vault.Misuse, calls: cfg.Vault.Calls, state: control.State,
 	}
 	maps.Copy(s.door.methods, reflectionMethods)
 	maps.Copy(s.door.methods, api.Methods)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
@@ -131,6 +132,20 @@ func TestSuspensionStopsOneMachine(t *testing.T) {
 	}
 	if got := strings.Join(outcomes, " "); got != "done done refused refused done" {
 		t.Errorf("the log has: %s", got)
+	}
+}
+
+func TestARefusedMachineIsNamedAndCountsAsNoUse(t *testing.T) {
+	f := start(t)
+	_, key := f.advertisement("db1/adv")
+	f.change("tang/db1", 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
+	f.unlock("db1", key, crypto.SHA256, 403)
+	v := must(f.admin.ListDependants(t.Context(), &vaultpb.ListDependantsRequest{Name: "tang/db1"})).GetItems()[0]
+	if v.GetOtherUses() != 0 || v.GetLastUsedAt() != nil {
+		t.Errorf("the refusal counts as a use: %v", v)
+	}
+	if lines := advice.DependantLines(v); !strings.HasPrefix(lines[0], "the machine at 127.0.0.1 asked for it") {
+		t.Errorf("the dependants are %q", lines)
 	}
 }
 

@@ -52,6 +52,7 @@ const (
 	KeyAction_KEY_ACTION_DESTROY        KeyAction = 6
 	KeyAction_KEY_ACTION_CANCEL_DESTROY KeyAction = 7
 	KeyAction_KEY_ACTION_ACTIVATE       KeyAction = 8
+	KeyAction_KEY_ACTION_REOPEN         KeyAction = 9 // decrypt again after a recipient period that the class no longer has; it needs feature level 5
 )
 
 // Enum value maps for KeyAction.
@@ -66,6 +67,7 @@ var (
 		6: "KEY_ACTION_DESTROY",
 		7: "KEY_ACTION_CANCEL_DESTROY",
 		8: "KEY_ACTION_ACTIVATE",
+		9: "KEY_ACTION_REOPEN",
 	}
 	KeyAction_value = map[string]int32{
 		"KEY_ACTION_UNSPECIFIED":    0,
@@ -77,6 +79,7 @@ var (
 		"KEY_ACTION_DESTROY":        6,
 		"KEY_ACTION_CANCEL_DESTROY": 7,
 		"KEY_ACTION_ACTIVATE":       8,
+		"KEY_ACTION_REOPEN":         9,
 	}
 )
 
@@ -3531,6 +3534,8 @@ type ChangeKeyRequest struct {
 	// Destroy: go ahead although the class protects a version that is in use, and let no caller hold the destruction. It needs a reason,
 	// and feature level 4.
 	OverrideInUse bool `protobuf:"varint,20,opt,name=override_in_use,json=overrideInUse,proto3" json:"override_in_use,omitempty"`
+	// Deactivate and destroy: refuse unless the version is finished, and hold the destruction if it ceases to be. It needs feature level 5.
+	IfFinished    bool `protobuf:"varint,21,opt,name=if_finished,json=ifFinished,proto3" json:"if_finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3628,6 +3633,342 @@ func (x *ChangeKeyRequest) GetOverrideInUse() bool {
 	return false
 }
 
+func (x *ChangeKeyRequest) GetIfFinished() bool {
+	if x != nil {
+		return x.IfFinished
+	}
+	return false
+}
+
+type SignOffRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Below         uint32                 `protobuf:"varint,3,opt,name=below,proto3" json:"below,omitempty"` // the version to which the data has moved; at most the primary one
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignOffRequest) Reset() {
+	*x = SignOffRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignOffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignOffRequest) ProtoMessage() {}
+
+func (x *SignOffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignOffRequest.ProtoReflect.Descriptor instead.
+func (*SignOffRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *SignOffRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *SignOffRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SignOffRequest) GetBelow() uint32 {
+	if x != nil {
+		return x.Below
+	}
+	return 0
+}
+
+func (x *SignOffRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *SignOffRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type SignOffReply struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Key               *Key                   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Index             uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Versions          []uint32               `protobuf:"varint,3,rep,packed,name=versions,proto3" json:"versions,omitempty"`                     // that the statement covers, including those that were signed off already
+	OtherCallers      []string               `protobuf:"bytes,4,rep,name=other_callers,json=otherCallers,proto3" json:"other_callers,omitempty"` // of those versions; names need sign-off, usage.list, or the right to list the key's grants
+	OtherCallerCount  uint32                 `protobuf:"varint,5,opt,name=other_caller_count,json=otherCallerCount,proto3" json:"other_caller_count,omitempty"`
+	CallersIncomplete bool                   `protobuf:"varint,6,opt,name=callers_incomplete,json=callersIncomplete,proto3" json:"callers_incomplete,omitempty"` // the record has gaps, so there may be more
+	Needs             []*Approval            `protobuf:"bytes,7,rep,name=needs,proto3" json:"needs,omitempty"`                                                   // of a dry run
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *SignOffReply) Reset() {
+	*x = SignOffReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignOffReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignOffReply) ProtoMessage() {}
+
+func (x *SignOffReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignOffReply.ProtoReflect.Descriptor instead.
+func (*SignOffReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *SignOffReply) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SignOffReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *SignOffReply) GetVersions() []uint32 {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *SignOffReply) GetOtherCallers() []string {
+	if x != nil {
+		return x.OtherCallers
+	}
+	return nil
+}
+
+func (x *SignOffReply) GetOtherCallerCount() uint32 {
+	if x != nil {
+		return x.OtherCallerCount
+	}
+	return 0
+}
+
+func (x *SignOffReply) GetCallersIncomplete() bool {
+	if x != nil {
+		return x.CallersIncomplete
+	}
+	return false
+}
+
+func (x *SignOffReply) GetNeeds() []*Approval {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+type WithdrawSignOffRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // 0: every version
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithdrawSignOffRequest) Reset() {
+	*x = WithdrawSignOffRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithdrawSignOffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithdrawSignOffRequest) ProtoMessage() {}
+
+func (x *WithdrawSignOffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithdrawSignOffRequest.ProtoReflect.Descriptor instead.
+func (*WithdrawSignOffRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *WithdrawSignOffRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *WithdrawSignOffRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WithdrawSignOffRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WithdrawSignOffRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// VersionFinish is what has been stated about the data that a version protects.
+type VersionFinish struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Finished      bool                   `protobuf:"varint,1,opt,name=finished,proto3" json:"finished,omitempty"`                           // no data needs the version now
+	Statement     string                 `protobuf:"bytes,2,opt,name=statement,proto3" json:"statement,omitempty"`                          // what finishes it: sign-off, data-lifetime or expiry; empty: nothing
+	At            *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`                                        // when it was finished, or will be
+	SignedOffAt   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=signed_off_at,json=signedOffAt,proto3" json:"signed_off_at,omitempty"` // of the latest sign-off, even if that was withdrawn
+	SignedOffBy   string                 `protobuf:"bytes,5,opt,name=signed_off_by,json=signedOffBy,proto3" json:"signed_off_by,omitempty"`
+	WithdrawnAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=withdrawn_at,json=withdrawnAt,proto3" json:"withdrawn_at,omitempty"`
+	WithdrawnFor  string                 `protobuf:"bytes,7,opt,name=withdrawn_for,json=withdrawnFor,proto3" json:"withdrawn_for,omitempty"` // command, used, asked, primary, restored or cancelled
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionFinish) Reset() {
+	*x = VersionFinish{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionFinish) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionFinish) ProtoMessage() {}
+
+func (x *VersionFinish) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionFinish.ProtoReflect.Descriptor instead.
+func (*VersionFinish) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *VersionFinish) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+func (x *VersionFinish) GetStatement() string {
+	if x != nil {
+		return x.Statement
+	}
+	return ""
+}
+
+func (x *VersionFinish) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *VersionFinish) GetSignedOffAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SignedOffAt
+	}
+	return nil
+}
+
+func (x *VersionFinish) GetSignedOffBy() string {
+	if x != nil {
+		return x.SignedOffBy
+	}
+	return ""
+}
+
+func (x *VersionFinish) GetWithdrawnAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WithdrawnAt
+	}
+	return nil
+}
+
+func (x *VersionFinish) GetWithdrawnFor() string {
+	if x != nil {
+		return x.WithdrawnFor
+	}
+	return ""
+}
+
 type CheckKeyChangeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Refused string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"` // why the change would be refused (permissions, second factor, key state or class); empty: it would succeed
@@ -3642,7 +3983,7 @@ type CheckKeyChangeReply struct {
 
 func (x *CheckKeyChangeReply) Reset() {
 	*x = CheckKeyChangeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +3995,7 @@ func (x *CheckKeyChangeReply) String() string {
 func (*CheckKeyChangeReply) ProtoMessage() {}
 
 func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[41]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +4008,7 @@ func (x *CheckKeyChangeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckKeyChangeReply.ProtoReflect.Descriptor instead.
 func (*CheckKeyChangeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{41}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CheckKeyChangeReply) GetRefused() string {
@@ -3726,7 +4067,7 @@ type ListDependantsRequest struct {
 
 func (x *ListDependantsRequest) Reset() {
 	*x = ListDependantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +4079,7 @@ func (x *ListDependantsRequest) String() string {
 func (*ListDependantsRequest) ProtoMessage() {}
 
 func (x *ListDependantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[42]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +4092,7 @@ func (x *ListDependantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDependantsRequest.ProtoReflect.Descriptor instead.
 func (*ListDependantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{42}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListDependantsRequest) GetName() string {
@@ -3856,7 +4197,7 @@ type ListDependantsReply struct {
 
 func (x *ListDependantsReply) Reset() {
 	*x = ListDependantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3868,7 +4209,7 @@ func (x *ListDependantsReply) String() string {
 func (*ListDependantsReply) ProtoMessage() {}
 
 func (x *ListDependantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[43]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3881,7 +4222,7 @@ func (x *ListDependantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDependantsReply.ProtoReflect.Descriptor instead.
 func (*ListDependantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{43}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListDependantsReply) GetItems() []*VersionDependants {
@@ -3926,15 +4267,17 @@ type VersionDependants struct {
 	Obstacles     []string `protobuf:"bytes,15,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	NeedsOverride bool     `protobuf:"varint,16,opt,name=needs_override,json=needsOverride,proto3" json:"needs_override,omitempty"` // its class protects it as in use, so only an override destroys it
 	// Only for the version in use: callers who signed, encrypted or issued only with earlier ones, and get this one unless they name another.
-	EarlierCallers []*VersionCaller  `protobuf:"bytes,30,rep,name=earlier_callers,json=earlierCallers,proto3" json:"earlier_callers,omitempty"`
-	Remainder      *VersionRemainder `protobuf:"bytes,31,opt,name=remainder,proto3" json:"remainder,omitempty"` // nodes before release 0.6 leave it out
+	EarlierCallers []*VersionCaller       `protobuf:"bytes,30,rep,name=earlier_callers,json=earlierCallers,proto3" json:"earlier_callers,omitempty"`
+	Remainder      *VersionRemainder      `protobuf:"bytes,31,opt,name=remainder,proto3" json:"remainder,omitempty"`                          // nodes before release 0.6 leave it out
+	Finish         *VersionFinish         `protobuf:"bytes,32,opt,name=finish,proto3" json:"finish,omitempty"`                                // absent: nothing was stated, so data may need the version
+	LateWriteAt    *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=late_write_at,json=lateWriteAt,proto3" json:"late_write_at,omitempty"` // its last write after its replacement, which outlasts the node that served it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VersionDependants) Reset() {
 	*x = VersionDependants{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4289,7 @@ func (x *VersionDependants) String() string {
 func (*VersionDependants) ProtoMessage() {}
 
 func (x *VersionDependants) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[44]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4302,7 @@ func (x *VersionDependants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionDependants.ProtoReflect.Descriptor instead.
 func (*VersionDependants) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{44}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *VersionDependants) GetKey() string {
@@ -4088,6 +4431,20 @@ func (x *VersionDependants) GetRemainder() *VersionRemainder {
 	return nil
 }
 
+func (x *VersionDependants) GetFinish() *VersionFinish {
+	if x != nil {
+		return x.Finish
+	}
+	return nil
+}
+
+func (x *VersionDependants) GetLateWriteAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LateWriteAt
+	}
+	return nil
+}
+
 // VersionRemainder is what the record shows of the work that has not moved from a version to a later one, however idle the version is.
 // It can show that a version is needed, but never that it is not.
 type VersionRemainder struct {
@@ -4102,7 +4459,7 @@ type VersionRemainder struct {
 
 func (x *VersionRemainder) Reset() {
 	*x = VersionRemainder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4471,7 @@ func (x *VersionRemainder) String() string {
 func (*VersionRemainder) ProtoMessage() {}
 
 func (x *VersionRemainder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[45]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4484,7 @@ func (x *VersionRemainder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRemainder.ProtoReflect.Descriptor instead.
 func (*VersionRemainder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{45}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *VersionRemainder) GetWrites() uint64 {
@@ -4174,7 +4531,7 @@ type VersionCaller struct {
 
 func (x *VersionCaller) Reset() {
 	*x = VersionCaller{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4543,7 @@ func (x *VersionCaller) String() string {
 func (*VersionCaller) ProtoMessage() {}
 
 func (x *VersionCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[46]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4556,7 @@ func (x *VersionCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionCaller.ProtoReflect.Descriptor instead.
 func (*VersionCaller) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{46}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *VersionCaller) GetPrincipal() string {
@@ -4256,6 +4613,7 @@ type RecordGap struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`     // empty: the whole cluster, or callers_hidden is set
 	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`   // one word, such as unreachable
+	Key           string                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`      // set if the gap concerns only this key
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // for people
 	From          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`     // absent: from the beginning
 	To            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
@@ -4266,7 +4624,7 @@ type RecordGap struct {
 
 func (x *RecordGap) Reset() {
 	*x = RecordGap{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4636,7 @@ func (x *RecordGap) String() string {
 func (*RecordGap) ProtoMessage() {}
 
 func (x *RecordGap) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[47]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4649,7 @@ func (x *RecordGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGap.ProtoReflect.Descriptor instead.
 func (*RecordGap) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{47}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RecordGap) GetNode() string {
@@ -4304,6 +4662,13 @@ func (x *RecordGap) GetNode() string {
 func (x *RecordGap) GetCause() string {
 	if x != nil {
 		return x.Cause
+	}
+	return ""
+}
+
+func (x *RecordGap) GetKey() string {
+	if x != nil {
+		return x.Key
 	}
 	return ""
 }
@@ -4348,7 +4713,7 @@ type VersionEnd struct {
 
 func (x *VersionEnd) Reset() {
 	*x = VersionEnd{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4725,7 @@ func (x *VersionEnd) String() string {
 func (*VersionEnd) ProtoMessage() {}
 
 func (x *VersionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[48]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4738,7 @@ func (x *VersionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionEnd.ProtoReflect.Descriptor instead.
 func (*VersionEnd) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{48}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *VersionEnd) GetEvent() string {
@@ -4408,7 +4773,7 @@ type ResolveKeyRequest struct {
 
 func (x *ResolveKeyRequest) Reset() {
 	*x = ResolveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4420,7 +4785,7 @@ func (x *ResolveKeyRequest) String() string {
 func (*ResolveKeyRequest) ProtoMessage() {}
 
 func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[49]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4433,7 +4798,7 @@ func (x *ResolveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ResolveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{49}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ResolveKeyRequest) GetName() string {
@@ -4476,7 +4841,7 @@ type ResolveKeyReply struct {
 
 func (x *ResolveKeyReply) Reset() {
 	*x = ResolveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4853,7 @@ func (x *ResolveKeyReply) String() string {
 func (*ResolveKeyReply) ProtoMessage() {}
 
 func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[50]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4866,7 @@ func (x *ResolveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveKeyReply.ProtoReflect.Descriptor instead.
 func (*ResolveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{50}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ResolveKeyReply) GetId() string {
@@ -4597,7 +4962,7 @@ type KeyReply struct {
 
 func (x *KeyReply) Reset() {
 	*x = KeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4974,7 @@ func (x *KeyReply) String() string {
 func (*KeyReply) ProtoMessage() {}
 
 func (x *KeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[51]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4987,7 @@ func (x *KeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyReply.ProtoReflect.Descriptor instead.
 func (*KeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{51}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *KeyReply) GetKey() *Key {
@@ -4679,7 +5044,7 @@ type StillAdmitted struct {
 
 func (x *StillAdmitted) Reset() {
 	*x = StillAdmitted{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +5056,7 @@ func (x *StillAdmitted) String() string {
 func (*StillAdmitted) ProtoMessage() {}
 
 func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[52]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +5069,7 @@ func (x *StillAdmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StillAdmitted.ProtoReflect.Descriptor instead.
 func (*StillAdmitted) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{52}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StillAdmitted) GetUser() string {
@@ -4767,13 +5132,17 @@ type Key struct {
 	Decoy           bool              `protobuf:"varint,95,opt,name=decoy,proto3" json:"decoy,omitempty"`                                            // touching the key raises an alert; set only by GetKey, ListKeys and UpdateKey, for callers with key.alerts
 	Copies          []*KeyCopy        `protobuf:"bytes,120,rep,name=copies,proto3" json:"copies,omitempty"`                                          // the latest 256; the lifecycle log has all exports, also those from before this field existed
 	SkippedControls []*SkippedControl `protobuf:"bytes,130,rep,name=skipped_controls,json=skippedControls,proto3" json:"skipped_controls,omitempty"` // periods and rotations of the key's class that do not apply to this key
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// What happens to the key if nobody intervenes: first what is stuck or needs a person, then by date. Each kind of step and wait
+	// appears once.
+	Steps         []*KeyStep `protobuf:"bytes,131,rep,name=steps,proto3" json:"steps,omitempty"`
+	RollsOver     bool       `protobuf:"varint,132,opt,name=rolls_over,json=rollsOver,proto3" json:"rolls_over,omitempty"` // its class rotates it, and publishes each public key before it signs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +5154,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[53]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +5167,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{53}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Key) GetId() string {
@@ -5046,18 +5415,116 @@ func (x *Key) GetSkippedControls() []*SkippedControl {
 	return nil
 }
 
+func (x *Key) GetSteps() []*KeyStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *Key) GetRollsOver() bool {
+	if x != nil {
+		return x.RollsOver
+	}
+	return false
+}
+
+type KeyStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`                         // rotate, renew, activate, deactivate, end-processing, withdraw, retire or destroy; later releases may add others
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`                  // the first one to which it applies
+	WaitsFor      string                 `protobuf:"bytes,3,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // date, publication, expiry, certificate, idle, rotation, release, sign-off or officer
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`                       // absent: the wait has no date
+	Stuck         bool                   `protobuf:"varint,5,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	Versions      uint32                 `protobuf:"varint,6,opt,name=versions,proto3" json:"versions,omitempty"` // how many versions wait in this way
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyStep) Reset() {
+	*x = KeyStep{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyStep) ProtoMessage() {}
+
+func (x *KeyStep) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyStep.ProtoReflect.Descriptor instead.
+func (*KeyStep) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *KeyStep) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *KeyStep) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *KeyStep) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *KeyStep) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *KeyStep) GetStuck() bool {
+	if x != nil {
+		return x.Stuck
+	}
+	return false
+}
+
+func (x *KeyStep) GetVersions() uint32 {
+	if x != nil {
+		return x.Versions
+	}
+	return 0
+}
+
 // SkippedControl is a control of a class that has no effect on one of its keys.
 type SkippedControl struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Control       string                 `protobuf:"bytes,1,opt,name=control,proto3" json:"control,omitempty"` // rotate_every, rotate_uses, originator_period or recipient_period
-	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	Control       string                 `protobuf:"bytes,1,opt,name=control,proto3" json:"control,omitempty"` // rotate_every, rotate_uses, originator_period, recipient_period or auto_destroy
+	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`         // for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SkippedControl) Reset() {
 	*x = SkippedControl{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5536,7 @@ func (x *SkippedControl) String() string {
 func (*SkippedControl) ProtoMessage() {}
 
 func (x *SkippedControl) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[54]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5549,7 @@ func (x *SkippedControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkippedControl.ProtoReflect.Descriptor instead.
 func (*SkippedControl) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{54}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SkippedControl) GetControl() string {
@@ -5134,17 +5601,18 @@ type KeyVersion struct {
 	// The device or module that generated the material; empty: generated elsewhere, or by a release that did not record it.
 	MadeBy            string `protobuf:"bytes,75,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	SignaturesRefused bool   `protobuf:"varint,76,opt,name=signatures_refused,json=signaturesRefused,proto3" json:"signatures_refused,omitempty"` // see ChangeKeyRequest
-	// Why the destruction has lost its date and waits for an officer: asked, used, handed-out or unrecorded. Empty: the class has not held it.
-	DestructionHeldFor   string `protobuf:"bytes,80,opt,name=destruction_held_for,json=destructionHeldFor,proto3" json:"destruction_held_for,omitempty"`
-	InUseOverridden      bool   `protobuf:"varint,81,opt,name=in_use_overridden,json=inUseOverridden,proto3" json:"in_use_overridden,omitempty"`                // the destruction was ordered with override_in_use
-	DeactivatedByCommand bool   `protobuf:"varint,82,opt,name=deactivated_by_command,json=deactivatedByCommand,proto3" json:"deactivated_by_command,omitempty"` // and not by a date; false if that happened below feature level 4
+	// Why the destruction has lost its date and waits for an officer: asked, used, handed-out, unrecorded or unfinished. Empty: it is not held.
+	DestructionHeldFor   string         `protobuf:"bytes,80,opt,name=destruction_held_for,json=destructionHeldFor,proto3" json:"destruction_held_for,omitempty"`
+	InUseOverridden      bool           `protobuf:"varint,81,opt,name=in_use_overridden,json=inUseOverridden,proto3" json:"in_use_overridden,omitempty"`                // the destruction was ordered with override_in_use
+	DeactivatedByCommand bool           `protobuf:"varint,82,opt,name=deactivated_by_command,json=deactivatedByCommand,proto3" json:"deactivated_by_command,omitempty"` // and not by a date; false if that happened below feature level 4
+	Finish               *VersionFinish `protobuf:"bytes,83,opt,name=finish,proto3" json:"finish,omitempty"`                                                            // absent: nothing was stated, so data may need the version
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5624,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[55]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5637,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{55}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *KeyVersion) GetVersion() uint32 {
@@ -5382,6 +5850,13 @@ func (x *KeyVersion) GetDeactivatedByCommand() bool {
 	return false
 }
 
+func (x *KeyVersion) GetFinish() *VersionFinish {
+	if x != nil {
+		return x.Finish
+	}
+	return nil
+}
+
 // UseLimit limits the use of a key. Every use of the private or secret key counts; verification does not.
 type UseLimit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5395,7 +5870,7 @@ type UseLimit struct {
 
 func (x *UseLimit) Reset() {
 	*x = UseLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5407,7 +5882,7 @@ func (x *UseLimit) String() string {
 func (*UseLimit) ProtoMessage() {}
 
 func (x *UseLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[56]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5420,7 +5895,7 @@ func (x *UseLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseLimit.ProtoReflect.Descriptor instead.
 func (*UseLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{56}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UseLimit) GetOperations() uint64 {
@@ -5468,7 +5943,7 @@ type KeyBudget struct {
 
 func (x *KeyBudget) Reset() {
 	*x = KeyBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5480,7 +5955,7 @@ func (x *KeyBudget) String() string {
 func (*KeyBudget) ProtoMessage() {}
 
 func (x *KeyBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[57]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5493,7 +5968,7 @@ func (x *KeyBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyBudget.ProtoReflect.Descriptor instead.
 func (*KeyBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{57}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *KeyBudget) GetLimit() *UseLimit {
@@ -5570,7 +6045,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +6057,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[58]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +6070,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{58}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Reserve) GetNode() string {
@@ -5631,7 +6106,7 @@ type SetBudgetRequest struct {
 
 func (x *SetBudgetRequest) Reset() {
 	*x = SetBudgetRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +6118,7 @@ func (x *SetBudgetRequest) String() string {
 func (*SetBudgetRequest) ProtoMessage() {}
 
 func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[59]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +6131,7 @@ func (x *SetBudgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBudgetRequest.ProtoReflect.Descriptor instead.
 func (*SetBudgetRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{59}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetBudgetRequest) GetRequestId() string {
@@ -5703,7 +6178,7 @@ type ReleaseKeysRequest struct {
 
 func (x *ReleaseKeysRequest) Reset() {
 	*x = ReleaseKeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5715,7 +6190,7 @@ func (x *ReleaseKeysRequest) String() string {
 func (*ReleaseKeysRequest) ProtoMessage() {}
 
 func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[60]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5728,7 +6203,7 @@ func (x *ReleaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{60}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReleaseKeysRequest) GetRequestId() string {
@@ -5790,7 +6265,7 @@ type OrderReply struct {
 
 func (x *OrderReply) Reset() {
 	*x = OrderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5802,7 +6277,7 @@ func (x *OrderReply) String() string {
 func (*OrderReply) ProtoMessage() {}
 
 func (x *OrderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[61]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5815,7 +6290,7 @@ func (x *OrderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderReply.ProtoReflect.Descriptor instead.
 func (*OrderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{61}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *OrderReply) GetIndex() uint64 {
@@ -5838,7 +6313,7 @@ type Destruction struct {
 
 func (x *Destruction) Reset() {
 	*x = Destruction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5850,7 +6325,7 @@ func (x *Destruction) String() string {
 func (*Destruction) ProtoMessage() {}
 
 func (x *Destruction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[62]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5863,7 +6338,7 @@ func (x *Destruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destruction.ProtoReflect.Descriptor instead.
 func (*Destruction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{62}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Destruction) GetBegunAt() *timestamppb.Timestamp {
@@ -5912,7 +6387,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5924,7 +6399,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[63]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5937,7 +6412,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{63}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Receipt) GetNode() string {
@@ -6012,14 +6487,21 @@ type Class struct {
 	DecryptWithoutQuorumFor []string             `protobuf:"bytes,24,rep,name=decrypt_without_quorum_for,json=decryptWithoutQuorumFor,proto3" json:"decrypt_without_quorum_for,omitempty"`
 	CertificateLife         *durationpb.Duration `protobuf:"bytes,25,opt,name=certificate_life,json=certificateLife,proto3" json:"certificate_life,omitempty"` // maximum lifetime of what its keys issue, except CA certificates; 0: 397 days
 	// A version that was used within this time, or is handed out, is destroyed only with an override; 0: off. It needs feature level 4.
-	ProtectInUse  *durationpb.Duration `protobuf:"bytes,26,opt,name=protect_in_use,json=protectInUse,proto3" json:"protect_in_use,omitempty"`
+	ProtectInUse *durationpb.Duration `protobuf:"bytes,26,opt,name=protect_in_use,json=protectInUse,proto3" json:"protect_in_use,omitempty"`
+	// A version is finished this long after its replacement or its last write, whichever is later; 0: never. It needs feature level 5.
+	DataLifetime *durationpb.Duration `protobuf:"bytes,27,opt,name=data_lifetime,json=dataLifetime,proto3" json:"data_lifetime,omitempty"`
+	// Signing keys, JWT issuers and SSH CAs rotate by rotate_every, and each public key appears this long before it signs; 0: they do not
+	// rotate. It needs feature level 5.
+	PublishBefore *durationpb.Duration `protobuf:"bytes,28,opt,name=publish_before,json=publishBefore,proto3" json:"publish_before,omitempty"`
+	// A version that has been finished for this long is scheduled for destruction; 0: never. It needs protect_in_use and feature level 5.
+	AutoDestroy   *durationpb.Duration `protobuf:"bytes,29,opt,name=auto_destroy,json=autoDestroy,proto3" json:"auto_destroy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6031,7 +6513,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[64]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6044,7 +6526,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{64}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Class) GetName() string {
@@ -6229,6 +6711,27 @@ func (x *Class) GetProtectInUse() *durationpb.Duration {
 	return nil
 }
 
+func (x *Class) GetDataLifetime() *durationpb.Duration {
+	if x != nil {
+		return x.DataLifetime
+	}
+	return nil
+}
+
+func (x *Class) GetPublishBefore() *durationpb.Duration {
+	if x != nil {
+		return x.PublishBefore
+	}
+	return nil
+}
+
+func (x *Class) GetAutoDestroy() *durationpb.Duration {
+	if x != nil {
+		return x.AutoDestroy
+	}
+	return nil
+}
+
 // Budget limits the uses of a key in each period; 0: no limit.
 type Budget struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6241,7 +6744,7 @@ type Budget struct {
 
 func (x *Budget) Reset() {
 	*x = Budget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6756,7 @@ func (x *Budget) String() string {
 func (*Budget) ProtoMessage() {}
 
 func (x *Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[65]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6769,7 @@ func (x *Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Budget.ProtoReflect.Descriptor instead.
 func (*Budget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{65}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Budget) GetOperations() uint64 {
@@ -6303,7 +6806,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6818,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[66]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6831,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{66}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Approval) GetOperation() string {
@@ -6369,7 +6872,7 @@ type CreateClassRequest struct {
 
 func (x *CreateClassRequest) Reset() {
 	*x = CreateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6884,7 @@ func (x *CreateClassRequest) String() string {
 func (*CreateClassRequest) ProtoMessage() {}
 
 func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[67]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6897,7 @@ func (x *CreateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateClassRequest.ProtoReflect.Descriptor instead.
 func (*CreateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{67}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CreateClassRequest) GetRequestId() string {
@@ -6420,7 +6923,7 @@ type GetClassRequest struct {
 
 func (x *GetClassRequest) Reset() {
 	*x = GetClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6432,7 +6935,7 @@ func (x *GetClassRequest) String() string {
 func (*GetClassRequest) ProtoMessage() {}
 
 func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[68]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6445,7 +6948,7 @@ func (x *GetClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClassRequest.ProtoReflect.Descriptor instead.
 func (*GetClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{68}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetClassRequest) GetName() string {
@@ -6465,7 +6968,7 @@ type ClassReply struct {
 
 func (x *ClassReply) Reset() {
 	*x = ClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6980,7 @@ func (x *ClassReply) String() string {
 func (*ClassReply) ProtoMessage() {}
 
 func (x *ClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[69]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +6993,7 @@ func (x *ClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassReply.ProtoReflect.Descriptor instead.
 func (*ClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{69}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClassReply) GetClass() *Class {
@@ -6515,7 +7018,7 @@ type ListClassesRequest struct {
 
 func (x *ListClassesRequest) Reset() {
 	*x = ListClassesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +7030,7 @@ func (x *ListClassesRequest) String() string {
 func (*ListClassesRequest) ProtoMessage() {}
 
 func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[70]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +7043,7 @@ func (x *ListClassesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesRequest.ProtoReflect.Descriptor instead.
 func (*ListClassesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{70}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
 }
 
 type ListClassesReply struct {
@@ -6553,7 +7056,7 @@ type ListClassesReply struct {
 
 func (x *ListClassesReply) Reset() {
 	*x = ListClassesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6565,7 +7068,7 @@ func (x *ListClassesReply) String() string {
 func (*ListClassesReply) ProtoMessage() {}
 
 func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[71]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6578,7 +7081,7 @@ func (x *ListClassesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClassesReply.ProtoReflect.Descriptor instead.
 func (*ListClassesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{71}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListClassesReply) GetItems() []*Class {
@@ -6607,7 +7110,7 @@ type UpdateClassRequest struct {
 
 func (x *UpdateClassRequest) Reset() {
 	*x = UpdateClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +7122,7 @@ func (x *UpdateClassRequest) String() string {
 func (*UpdateClassRequest) ProtoMessage() {}
 
 func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[72]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +7135,7 @@ func (x *UpdateClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateClassRequest.ProtoReflect.Descriptor instead.
 func (*UpdateClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{72}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UpdateClassRequest) GetRequestId() string {
@@ -6673,7 +7176,7 @@ type DeleteClassRequest struct {
 
 func (x *DeleteClassRequest) Reset() {
 	*x = DeleteClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +7188,7 @@ func (x *DeleteClassRequest) String() string {
 func (*DeleteClassRequest) ProtoMessage() {}
 
 func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[73]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +7201,7 @@ func (x *DeleteClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteClassRequest.ProtoReflect.Descriptor instead.
 func (*DeleteClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{73}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeleteClassRequest) GetRequestId() string {
@@ -6725,7 +7228,7 @@ type CheckClassRequest struct {
 
 func (x *CheckClassRequest) Reset() {
 	*x = CheckClassRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +7240,7 @@ func (x *CheckClassRequest) String() string {
 func (*CheckClassRequest) ProtoMessage() {}
 
 func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[74]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +7253,7 @@ func (x *CheckClassRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassRequest.ProtoReflect.Descriptor instead.
 func (*CheckClassRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{74}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CheckClassRequest) GetClass() *Class {
@@ -6781,7 +7284,7 @@ type CheckClassReply struct {
 
 func (x *CheckClassReply) Reset() {
 	*x = CheckClassReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +7296,7 @@ func (x *CheckClassReply) String() string {
 func (*CheckClassReply) ProtoMessage() {}
 
 func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[75]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +7309,7 @@ func (x *CheckClassReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClassReply.ProtoReflect.Descriptor instead.
 func (*CheckClassReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{75}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CheckClassReply) GetRaised() []string {
@@ -6864,7 +7367,7 @@ type ClassEffect struct {
 
 func (x *ClassEffect) Reset() {
 	*x = ClassEffect{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +7379,7 @@ func (x *ClassEffect) String() string {
 func (*ClassEffect) ProtoMessage() {}
 
 func (x *ClassEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[76]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +7392,7 @@ func (x *ClassEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassEffect.ProtoReflect.Descriptor instead.
 func (*ClassEffect) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{76}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClassEffect) GetKey() string {
@@ -6933,7 +7436,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7448,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[77]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7461,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{77}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Barrier) GetState() string {
@@ -7001,7 +7504,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7516,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[78]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7529,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{78}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Grace) GetNode() string {
@@ -7060,7 +7563,7 @@ type GetPublicKeyRequest struct {
 
 func (x *GetPublicKeyRequest) Reset() {
 	*x = GetPublicKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7575,7 @@ func (x *GetPublicKeyRequest) String() string {
 func (*GetPublicKeyRequest) ProtoMessage() {}
 
 func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[79]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7588,7 @@ func (x *GetPublicKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublicKeyRequest.ProtoReflect.Descriptor instead.
 func (*GetPublicKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{79}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetPublicKeyRequest) GetName() string {
@@ -7116,7 +7619,7 @@ type PublicKeyReply struct {
 
 func (x *PublicKeyReply) Reset() {
 	*x = PublicKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7631,7 @@ func (x *PublicKeyReply) String() string {
 func (*PublicKeyReply) ProtoMessage() {}
 
 func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[80]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7644,7 @@ func (x *PublicKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyReply.ProtoReflect.Descriptor instead.
 func (*PublicKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{80}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PublicKeyReply) GetKey() string {
@@ -7195,7 +7698,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7207,7 +7710,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[81]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7220,7 +7723,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{81}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BatchRequest) GetItems() []*Item {
@@ -7240,7 +7743,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7755,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[82]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7768,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{82}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *BatchReply) GetItems() []*ItemReply {
@@ -7309,7 +7812,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7321,7 +7824,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[83]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7334,7 +7837,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{83}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Item) GetId() uint64 {
@@ -7566,7 +8069,7 @@ type ItemReply struct {
 
 func (x *ItemReply) Reset() {
 	*x = ItemReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7578,7 +8081,7 @@ func (x *ItemReply) String() string {
 func (*ItemReply) ProtoMessage() {}
 
 func (x *ItemReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[84]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7591,7 +8094,7 @@ func (x *ItemReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReply.ProtoReflect.Descriptor instead.
 func (*ItemReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{84}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ItemReply) GetId() uint64 {
@@ -7804,7 +8307,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7816,7 +8319,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[85]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7829,7 +8332,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{85}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ItemError) GetKind() string {
@@ -7866,7 +8369,7 @@ type SignRequest struct {
 
 func (x *SignRequest) Reset() {
 	*x = SignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +8381,7 @@ func (x *SignRequest) String() string {
 func (*SignRequest) ProtoMessage() {}
 
 func (x *SignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[86]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8394,7 @@ func (x *SignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRequest.ProtoReflect.Descriptor instead.
 func (*SignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{86}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SignRequest) GetName() string {
@@ -7944,7 +8447,7 @@ type SignReply struct {
 
 func (x *SignReply) Reset() {
 	*x = SignReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7956,7 +8459,7 @@ func (x *SignReply) String() string {
 func (*SignReply) ProtoMessage() {}
 
 func (x *SignReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[87]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7969,7 +8472,7 @@ func (x *SignReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignReply.ProtoReflect.Descriptor instead.
 func (*SignReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{87}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SignReply) GetKey() string {
@@ -8038,7 +8541,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8050,7 +8553,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[88]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8063,7 +8566,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{88}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *VerifyRequest) GetName() string {
@@ -8129,7 +8632,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8141,7 +8644,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[89]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8154,7 +8657,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{89}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *VerifyReply) GetValid() bool {
@@ -8210,7 +8713,7 @@ type MacRequest struct {
 
 func (x *MacRequest) Reset() {
 	*x = MacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8222,7 +8725,7 @@ func (x *MacRequest) String() string {
 func (*MacRequest) ProtoMessage() {}
 
 func (x *MacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[90]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8235,7 +8738,7 @@ func (x *MacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacRequest.ProtoReflect.Descriptor instead.
 func (*MacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{90}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MacRequest) GetName() string {
@@ -8273,7 +8776,7 @@ type MacReply struct {
 
 func (x *MacReply) Reset() {
 	*x = MacReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8285,7 +8788,7 @@ func (x *MacReply) String() string {
 func (*MacReply) ProtoMessage() {}
 
 func (x *MacReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[91]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8298,7 +8801,7 @@ func (x *MacReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacReply.ProtoReflect.Descriptor instead.
 func (*MacReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{91}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MacReply) GetKey() string {
@@ -8357,7 +8860,7 @@ type VerifyMacRequest struct {
 
 func (x *VerifyMacRequest) Reset() {
 	*x = VerifyMacRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8369,7 +8872,7 @@ func (x *VerifyMacRequest) String() string {
 func (*VerifyMacRequest) ProtoMessage() {}
 
 func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[92]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8382,7 +8885,7 @@ func (x *VerifyMacRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMacRequest.ProtoReflect.Descriptor instead.
 func (*VerifyMacRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{92}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *VerifyMacRequest) GetName() string {
@@ -8438,7 +8941,7 @@ type Bare struct {
 
 func (x *Bare) Reset() {
 	*x = Bare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8450,7 +8953,7 @@ func (x *Bare) String() string {
 func (*Bare) ProtoMessage() {}
 
 func (x *Bare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[93]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8463,7 +8966,7 @@ func (x *Bare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bare.ProtoReflect.Descriptor instead.
 func (*Bare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{93}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Bare) GetAssociatedData() []byte {
@@ -8488,7 +8991,7 @@ type EncryptRequest struct {
 
 func (x *EncryptRequest) Reset() {
 	*x = EncryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8500,7 +9003,7 @@ func (x *EncryptRequest) String() string {
 func (*EncryptRequest) ProtoMessage() {}
 
 func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[94]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8513,7 +9016,7 @@ func (x *EncryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptRequest.ProtoReflect.Descriptor instead.
 func (*EncryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{94}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *EncryptRequest) GetName() string {
@@ -8566,7 +9069,7 @@ type EncryptReply struct {
 
 func (x *EncryptReply) Reset() {
 	*x = EncryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +9081,7 @@ func (x *EncryptReply) String() string {
 func (*EncryptReply) ProtoMessage() {}
 
 func (x *EncryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[95]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +9094,7 @@ func (x *EncryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptReply.ProtoReflect.Descriptor instead.
 func (*EncryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{95}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *EncryptReply) GetKey() string {
@@ -8654,7 +9157,7 @@ type DecryptRequest struct {
 
 func (x *DecryptRequest) Reset() {
 	*x = DecryptRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8666,7 +9169,7 @@ func (x *DecryptRequest) String() string {
 func (*DecryptRequest) ProtoMessage() {}
 
 func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[96]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8679,7 +9182,7 @@ func (x *DecryptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptRequest.ProtoReflect.Descriptor instead.
 func (*DecryptRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{96}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DecryptRequest) GetName() string {
@@ -8737,7 +9240,7 @@ type DecryptReply struct {
 
 func (x *DecryptReply) Reset() {
 	*x = DecryptReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8749,7 +9252,7 @@ func (x *DecryptReply) String() string {
 func (*DecryptReply) ProtoMessage() {}
 
 func (x *DecryptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[97]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8762,7 +9265,7 @@ func (x *DecryptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecryptReply.ProtoReflect.Descriptor instead.
 func (*DecryptReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{97}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DecryptReply) GetKey() string {
@@ -8815,7 +9318,7 @@ type RewrapRequest struct {
 
 func (x *RewrapRequest) Reset() {
 	*x = RewrapRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8827,7 +9330,7 @@ func (x *RewrapRequest) String() string {
 func (*RewrapRequest) ProtoMessage() {}
 
 func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[98]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8840,7 +9343,7 @@ func (x *RewrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapRequest.ProtoReflect.Descriptor instead.
 func (*RewrapRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{98}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RewrapRequest) GetName() string {
@@ -8907,7 +9410,7 @@ type RewrapReply struct {
 
 func (x *RewrapReply) Reset() {
 	*x = RewrapReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8919,7 +9422,7 @@ func (x *RewrapReply) String() string {
 func (*RewrapReply) ProtoMessage() {}
 
 func (x *RewrapReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[99]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8932,7 +9435,7 @@ func (x *RewrapReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewrapReply.ProtoReflect.Descriptor instead.
 func (*RewrapReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{99}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RewrapReply) GetKey() string {
@@ -8997,7 +9500,7 @@ type GenerateDataKeyRequest struct {
 
 func (x *GenerateDataKeyRequest) Reset() {
 	*x = GenerateDataKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9009,7 +9512,7 @@ func (x *GenerateDataKeyRequest) String() string {
 func (*GenerateDataKeyRequest) ProtoMessage() {}
 
 func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[100]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9022,7 +9525,7 @@ func (x *GenerateDataKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyRequest.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{100}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GenerateDataKeyRequest) GetName() string {
@@ -9074,7 +9577,7 @@ type GenerateDataKeyReply struct {
 
 func (x *GenerateDataKeyReply) Reset() {
 	*x = GenerateDataKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9086,7 +9589,7 @@ func (x *GenerateDataKeyReply) String() string {
 func (*GenerateDataKeyReply) ProtoMessage() {}
 
 func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[101]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9099,7 +9602,7 @@ func (x *GenerateDataKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerateDataKeyReply.ProtoReflect.Descriptor instead.
 func (*GenerateDataKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{101}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GenerateDataKeyReply) GetKey() string {
@@ -9154,7 +9657,7 @@ type GetTangAdvertisementRequest struct {
 
 func (x *GetTangAdvertisementRequest) Reset() {
 	*x = GetTangAdvertisementRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9166,7 +9669,7 @@ func (x *GetTangAdvertisementRequest) String() string {
 func (*GetTangAdvertisementRequest) ProtoMessage() {}
 
 func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[102]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9179,7 +9682,7 @@ func (x *GetTangAdvertisementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTangAdvertisementRequest.ProtoReflect.Descriptor instead.
 func (*GetTangAdvertisementRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{102}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GetTangAdvertisementRequest) GetName() string {
@@ -9207,7 +9710,7 @@ type RecoverTangRequest struct {
 
 func (x *RecoverTangRequest) Reset() {
 	*x = RecoverTangRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9219,7 +9722,7 @@ func (x *RecoverTangRequest) String() string {
 func (*RecoverTangRequest) ProtoMessage() {}
 
 func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[103]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9232,7 +9735,7 @@ func (x *RecoverTangRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverTangRequest.ProtoReflect.Descriptor instead.
 func (*RecoverTangRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{103}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RecoverTangRequest) GetName() string {
@@ -9266,7 +9769,7 @@ type TangReply struct {
 
 func (x *TangReply) Reset() {
 	*x = TangReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9278,7 +9781,7 @@ func (x *TangReply) String() string {
 func (*TangReply) ProtoMessage() {}
 
 func (x *TangReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[104]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9291,7 +9794,7 @@ func (x *TangReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TangReply.ProtoReflect.Descriptor instead.
 func (*TangReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{104}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *TangReply) GetJson() []byte {
@@ -9319,7 +9822,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9331,7 +9834,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[105]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9344,7 +9847,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{105}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AgreeRequest) GetName() string {
@@ -9383,7 +9886,7 @@ type AgreeReply struct {
 
 func (x *AgreeReply) Reset() {
 	*x = AgreeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9395,7 +9898,7 @@ func (x *AgreeReply) String() string {
 func (*AgreeReply) ProtoMessage() {}
 
 func (x *AgreeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[106]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9408,7 +9911,7 @@ func (x *AgreeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeReply.ProtoReflect.Descriptor instead.
 func (*AgreeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{106}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AgreeReply) GetKey() string {
@@ -9463,7 +9966,7 @@ type EncapsulateRequest struct {
 
 func (x *EncapsulateRequest) Reset() {
 	*x = EncapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9475,7 +9978,7 @@ func (x *EncapsulateRequest) String() string {
 func (*EncapsulateRequest) ProtoMessage() {}
 
 func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[107]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9488,7 +9991,7 @@ func (x *EncapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateRequest.ProtoReflect.Descriptor instead.
 func (*EncapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{107}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *EncapsulateRequest) GetName() string {
@@ -9520,7 +10023,7 @@ type EncapsulateReply struct {
 
 func (x *EncapsulateReply) Reset() {
 	*x = EncapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9532,7 +10035,7 @@ func (x *EncapsulateReply) String() string {
 func (*EncapsulateReply) ProtoMessage() {}
 
 func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[108]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9545,7 +10048,7 @@ func (x *EncapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncapsulateReply.ProtoReflect.Descriptor instead.
 func (*EncapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{108}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *EncapsulateReply) GetKey() string {
@@ -9609,7 +10112,7 @@ type DecapsulateRequest struct {
 
 func (x *DecapsulateRequest) Reset() {
 	*x = DecapsulateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9621,7 +10124,7 @@ func (x *DecapsulateRequest) String() string {
 func (*DecapsulateRequest) ProtoMessage() {}
 
 func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[109]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9634,7 +10137,7 @@ func (x *DecapsulateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateRequest.ProtoReflect.Descriptor instead.
 func (*DecapsulateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{109}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DecapsulateRequest) GetName() string {
@@ -9679,7 +10182,7 @@ type DecapsulateReply struct {
 
 func (x *DecapsulateReply) Reset() {
 	*x = DecapsulateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9691,7 +10194,7 @@ func (x *DecapsulateReply) String() string {
 func (*DecapsulateReply) ProtoMessage() {}
 
 func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[110]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9704,7 +10207,7 @@ func (x *DecapsulateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecapsulateReply.ProtoReflect.Descriptor instead.
 func (*DecapsulateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{110}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DecapsulateReply) GetKey() string {
@@ -9752,14 +10255,16 @@ func (x *DecapsulateReply) GetIndex() uint64 {
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Leave out the nodes' digests, whose cost grows with the catalog. Nodes before release 0.5 ignore it.
-	SkipDigests   bool `protobuf:"varint,1,opt,name=skip_digests,json=skipDigests,proto3" json:"skip_digests,omitempty"`
+	SkipDigests bool `protobuf:"varint,1,opt,name=skip_digests,json=skipDigests,proto3" json:"skip_digests,omitempty"`
+	// Have each node check its machine and settings. It is ignored for callers other than administrators, and by nodes before release 0.6.
+	CheckHosts    bool `protobuf:"varint,2,opt,name=check_hosts,json=checkHosts,proto3" json:"check_hosts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9771,7 +10276,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[111]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9784,12 +10289,19 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{111}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *StatusRequest) GetSkipDigests() bool {
 	if x != nil {
 		return x.SkipDigests
+	}
+	return false
+}
+
+func (x *StatusRequest) GetCheckHosts() bool {
+	if x != nil {
+		return x.CheckHosts
 	}
 	return false
 }
@@ -9837,7 +10349,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9849,7 +10361,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[112]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9862,7 +10374,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{112}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -10089,7 +10601,316 @@ func (x *StatusReply) GetMasterPostQuantumSince() *timestamppb.Timestamp {
 	return nil
 }
 
-// Alert is a condition that needs attention, or an event of misuse. Only an event names a key or a person.
+type ListCalendarRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Within        *durationpb.Duration   `protobuf:"bytes,1,opt,name=within,proto3" json:"within,omitempty"`                         // absent: 90 days
+	NeedsWork     bool                   `protobuf:"varint,2,opt,name=needs_work,json=needsWork,proto3" json:"needs_work,omitempty"` // leave out what renews itself, and key versions that were never used
+	Alert         string                 `protobuf:"bytes,3,opt,name=alert,proto3" json:"alert,omitempty"`                           // only the entries that this alert announces
+	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageSize      int32                  `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // 0: 100; at most 10000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCalendarRequest) Reset() {
+	*x = ListCalendarRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCalendarRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCalendarRequest) ProtoMessage() {}
+
+func (x *ListCalendarRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCalendarRequest.ProtoReflect.Descriptor instead.
+func (*ListCalendarRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *ListCalendarRequest) GetWithin() *durationpb.Duration {
+	if x != nil {
+		return x.Within
+	}
+	return nil
+}
+
+func (x *ListCalendarRequest) GetNeedsWork() bool {
+	if x != nil {
+		return x.NeedsWork
+	}
+	return false
+}
+
+func (x *ListCalendarRequest) GetAlert() string {
+	if x != nil {
+		return x.Alert
+	}
+	return ""
+}
+
+func (x *ListCalendarRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListCalendarRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+type ListCalendarReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*CalendarEntry       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	SilentNodes   []string               `protobuf:"bytes,4,rep,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"` // the dates of their certificates and disks are missing
+	Partial       bool                   `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`                           // the caller's rights do not cover the whole cluster
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCalendarReply) Reset() {
+	*x = ListCalendarReply{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCalendarReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCalendarReply) ProtoMessage() {}
+
+func (x *ListCalendarReply) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCalendarReply.ProtoReflect.Descriptor instead.
+func (*ListCalendarReply) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *ListCalendarReply) GetItems() []*CalendarEntry {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ListCalendarReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListCalendarReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ListCalendarReply) GetSilentNodes() []string {
+	if x != nil {
+		return x.SilentNodes
+	}
+	return nil
+}
+
+func (x *ListCalendarReply) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+// CalendarEntry is one thing that ends.
+type CalendarEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // such as certificate or recipient-period; the manual's page on reports lists them
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the key, client, rule or node
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`   // empty: the entry is not about a key
+	Version       uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Id            string                 `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`                       // a certificate's serial number, or the id of a token or a grant
+	Role          string                 `protobuf:"bytes,6,opt,name=role,proto3" json:"role,omitempty"`                   // of a credential
+	EndsAt        *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ends_at,json=endsAt,proto3" json:"ends_at,omitempty"` // absent: it has ended, and the date is not known
+	Ended         bool                   `protobuf:"varint,8,opt,name=ended,proto3" json:"ended,omitempty"`
+	LastUsedAt    *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_used_at,json=lastUsedAt,proto3" json:"last_used_at,omitempty"`       // up to an hour behind; absent: no use is recorded
+	RenewsItself  bool                   `protobuf:"varint,10,opt,name=renews_itself,json=renewsItself,proto3" json:"renews_itself,omitempty"` // nobody has to act, because it has been replaced or will be
+	Command       string                 `protobuf:"bytes,11,opt,name=command,proto3" json:"command,omitempty"`                                // that renews or replaces it, or shows the steps; words in capitals are placeholders
+	Alert         string                 `protobuf:"bytes,12,opt,name=alert,proto3" json:"alert,omitempty"`                                    // that announces it now; empty: none does
+	Severity      string                 `protobuf:"bytes,13,opt,name=severity,proto3" json:"severity,omitempty"`                              // of that alert
+	Addresses     []string               `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`                            // of the machines that still hold a credential
+	Detail        string                 `protobuf:"bytes,15,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CalendarEntry) Reset() {
+	*x = CalendarEntry{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CalendarEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CalendarEntry) ProtoMessage() {}
+
+func (x *CalendarEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CalendarEntry.ProtoReflect.Descriptor instead.
+func (*CalendarEntry) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *CalendarEntry) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *CalendarEntry) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetEndsAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndsAt
+	}
+	return nil
+}
+
+func (x *CalendarEntry) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *CalendarEntry) GetLastUsedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastUsedAt
+	}
+	return nil
+}
+
+func (x *CalendarEntry) GetRenewsItself() bool {
+	if x != nil {
+		return x.RenewsItself
+	}
+	return false
+}
+
+func (x *CalendarEntry) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetAlert() string {
+	if x != nil {
+		return x.Alert
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *CalendarEntry) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *CalendarEntry) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+// Alert is a condition that needs attention, or an event of misuse.
 type Alert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // such as node-alone; the manual's page on alerts lists them
@@ -10106,7 +10927,7 @@ type Alert struct {
 
 func (x *Alert) Reset() {
 	*x = Alert{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10118,7 +10939,7 @@ func (x *Alert) String() string {
 func (*Alert) ProtoMessage() {}
 
 func (x *Alert) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[113]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10131,7 +10952,7 @@ func (x *Alert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alert.ProtoReflect.Descriptor instead.
 func (*Alert) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{113}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Alert) GetName() string {
@@ -10211,7 +11032,7 @@ type AlertEvent struct {
 
 func (x *AlertEvent) Reset() {
 	*x = AlertEvent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10223,7 +11044,7 @@ func (x *AlertEvent) String() string {
 func (*AlertEvent) ProtoMessage() {}
 
 func (x *AlertEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[114]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10236,7 +11057,7 @@ func (x *AlertEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertEvent.ProtoReflect.Descriptor instead.
 func (*AlertEvent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{114}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AlertEvent) GetId() string {
@@ -10326,7 +11147,7 @@ type AcknowledgeAlertRequest struct {
 
 func (x *AcknowledgeAlertRequest) Reset() {
 	*x = AcknowledgeAlertRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10338,7 +11159,7 @@ func (x *AcknowledgeAlertRequest) String() string {
 func (*AcknowledgeAlertRequest) ProtoMessage() {}
 
 func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[115]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10351,7 +11172,7 @@ func (x *AcknowledgeAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeAlertRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeAlertRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{115}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *AcknowledgeAlertRequest) GetRequestId() string {
@@ -10410,13 +11231,14 @@ type NodeStatus struct {
 	Links       []*NodeLink `protobuf:"bytes,103,rep,name=links,proto3" json:"links,omitempty"`                                 // to each other member
 	// Also known for an unreachable node that still answers another node's probes; absent: unknown, or nothing is measured yet.
 	Fitness       *NodeFitness `protobuf:"bytes,104,opt,name=fitness,proto3" json:"fitness,omitempty"`
+	HostChecks    []*HostCheck `protobuf:"bytes,170,rep,name=host_checks,json=hostChecks,proto3" json:"host_checks,omitempty"` // empty unless StatusRequest.check_hosts took effect
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10428,7 +11250,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[116]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10441,7 +11263,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{116}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -10696,6 +11518,82 @@ func (x *NodeStatus) GetFitness() *NodeFitness {
 	return nil
 }
 
+func (x *NodeStatus) GetHostChecks() []*HostCheck {
+	if x != nil {
+		return x.HostChecks
+	}
+	return nil
+}
+
+// What a node found when it checked one aspect of its machine or settings.
+type HostCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // as in conclave doctor, such as swap
+	Status        string                 `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"` // ok, warn or fail; "not applicable" if the node could not find out
+	Found         string                 `protobuf:"bytes,3,opt,name=found,proto3" json:"found,omitempty"`   // human-readable
+	Advice        string                 `protobuf:"bytes,4,opt,name=advice,proto3" json:"advice,omitempty"` // human-readable: what to do
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCheck) Reset() {
+	*x = HostCheck{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCheck) ProtoMessage() {}
+
+func (x *HostCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCheck.ProtoReflect.Descriptor instead.
+func (*HostCheck) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *HostCheck) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostCheck) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *HostCheck) GetFound() string {
+	if x != nil {
+		return x.Found
+	}
+	return ""
+}
+
+func (x *HostCheck) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
 // NodeFitness is how well a node's disk, HSM and links work, by its own probes.
 type NodeFitness struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10710,7 +11608,7 @@ type NodeFitness struct {
 
 func (x *NodeFitness) Reset() {
 	*x = NodeFitness{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10722,7 +11620,7 @@ func (x *NodeFitness) String() string {
 func (*NodeFitness) ProtoMessage() {}
 
 func (x *NodeFitness) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[117]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10735,7 +11633,7 @@ func (x *NodeFitness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFitness.ProtoReflect.Descriptor instead.
 func (*NodeFitness) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{117}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *NodeFitness) GetDiskLatency() *durationpb.Duration {
@@ -10788,7 +11686,7 @@ type NodeLink struct {
 
 func (x *NodeLink) Reset() {
 	*x = NodeLink{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10800,7 +11698,7 @@ func (x *NodeLink) String() string {
 func (*NodeLink) ProtoMessage() {}
 
 func (x *NodeLink) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[118]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10813,7 +11711,7 @@ func (x *NodeLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLink.ProtoReflect.Descriptor instead.
 func (*NodeLink) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{118}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *NodeLink) GetTo() string {
@@ -10872,7 +11770,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10884,7 +11782,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[119]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10897,7 +11795,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{119}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
@@ -10945,7 +11843,7 @@ type RaiseFeatureLevelRequest struct {
 
 func (x *RaiseFeatureLevelRequest) Reset() {
 	*x = RaiseFeatureLevelRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10957,7 +11855,7 @@ func (x *RaiseFeatureLevelRequest) String() string {
 func (*RaiseFeatureLevelRequest) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[120]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10970,7 +11868,7 @@ func (x *RaiseFeatureLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{120}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RaiseFeatureLevelRequest) GetRequestId() string {
@@ -10997,7 +11895,7 @@ type RaiseFeatureLevelReply struct {
 
 func (x *RaiseFeatureLevelReply) Reset() {
 	*x = RaiseFeatureLevelReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11009,7 +11907,7 @@ func (x *RaiseFeatureLevelReply) String() string {
 func (*RaiseFeatureLevelReply) ProtoMessage() {}
 
 func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[121]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11022,7 +11920,7 @@ func (x *RaiseFeatureLevelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevelReply.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevelReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{121}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RaiseFeatureLevelReply) GetFeatureLevel() uint32 {
@@ -11050,7 +11948,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11062,7 +11960,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[122]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11075,7 +11973,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{122}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -11109,7 +12007,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11121,7 +12019,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[123]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11134,7 +12032,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{123}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -11159,7 +12057,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11171,7 +12069,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[124]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11184,7 +12082,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{124}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
 }
 
 type ListNodesReply struct {
@@ -11198,7 +12096,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11210,7 +12108,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[125]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11223,7 +12121,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{125}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -11273,7 +12171,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11285,7 +12183,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[126]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11298,7 +12196,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{126}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Node) GetId() string {
@@ -11442,7 +12340,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11454,7 +12352,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[127]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11467,7 +12365,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{127}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -11509,7 +12407,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11521,7 +12419,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[128]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11534,7 +12432,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{128}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -11563,7 +12461,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11575,7 +12473,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[129]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11588,7 +12486,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{129}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -11631,7 +12529,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11643,7 +12541,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[130]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11656,7 +12554,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{130}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -11714,7 +12612,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11726,7 +12624,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[131]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11739,7 +12637,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{131}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -11817,7 +12715,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11829,7 +12727,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[132]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11842,7 +12740,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{132}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -11881,7 +12779,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11893,7 +12791,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[133]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11906,7 +12804,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{133}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -11919,7 +12817,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11931,7 +12829,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[134]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11944,7 +12842,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{134}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -11976,7 +12874,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11988,7 +12886,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[135]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12001,7 +12899,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{135}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -12067,7 +12965,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12079,7 +12977,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[136]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12092,7 +12990,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{136}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -12147,7 +13045,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12159,7 +13057,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12172,7 +13070,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -12200,7 +13098,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12212,7 +13110,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12225,7 +13123,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -12273,7 +13171,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12285,7 +13183,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12298,7 +13196,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -12402,7 +13300,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12414,7 +13312,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12427,7 +13325,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -12455,7 +13353,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12467,7 +13365,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12480,7 +13378,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -12514,7 +13412,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12526,7 +13424,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12539,7 +13437,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -12566,7 +13464,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12578,7 +13476,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12591,7 +13489,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -12619,7 +13517,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12631,7 +13529,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12644,7 +13542,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -12697,7 +13595,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12709,7 +13607,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12722,7 +13620,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Token) GetId() string {
@@ -12889,7 +13787,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12901,7 +13799,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12914,7 +13812,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -13029,7 +13927,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13041,7 +13939,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13054,7 +13952,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -13161,7 +14059,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13173,7 +14071,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13186,7 +14084,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Denial) GetSerial() string {
@@ -13229,7 +14127,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13241,7 +14139,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13254,7 +14152,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -13296,7 +14194,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13308,7 +14206,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13321,7 +14219,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -13359,7 +14257,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13371,7 +14269,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13384,7 +14282,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -13438,7 +14336,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13450,7 +14348,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13463,7 +14361,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -13483,7 +14381,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13495,7 +14393,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13508,7 +14406,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -13546,7 +14444,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13558,7 +14456,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13571,7 +14469,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -13633,7 +14531,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13645,7 +14543,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13658,7 +14556,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -13683,7 +14581,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13695,7 +14593,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13708,7 +14606,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -13723,7 +14621,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13735,7 +14633,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13748,7 +14646,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -13782,7 +14680,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13794,7 +14692,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13807,7 +14705,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -13853,7 +14751,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13865,7 +14763,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13878,7 +14776,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Grant) GetId() string {
@@ -14033,7 +14931,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14045,7 +14943,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14058,7 +14956,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -14101,7 +14999,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14113,7 +15011,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14126,7 +15024,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -14168,7 +15066,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14180,7 +15078,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14193,7 +15091,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -14231,7 +15129,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14243,7 +15141,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14256,7 +15154,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -14313,7 +15211,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14325,7 +15223,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14338,7 +15236,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -14381,7 +15279,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14393,7 +15291,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14406,7 +15304,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -14451,7 +15349,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14463,7 +15361,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14476,7 +15374,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -14534,7 +15432,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14546,7 +15444,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14559,7 +15457,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -14605,7 +15503,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14617,7 +15515,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14630,7 +15528,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 type ListGroupsReply struct {
@@ -14643,7 +15541,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14655,7 +15553,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14668,7 +15566,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -14697,7 +15595,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14709,7 +15607,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14722,7 +15620,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Membership) GetGroup() string {
@@ -14768,7 +15666,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14780,7 +15678,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14793,7 +15691,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -14858,7 +15756,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14870,7 +15768,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14883,7 +15781,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -14931,7 +15829,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14943,7 +15841,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14956,7 +15854,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -14983,7 +15881,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14995,7 +15893,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15008,7 +15906,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -15033,13 +15931,15 @@ type Holder struct {
 	Through       string                 `protobuf:"bytes,3,opt,name=through,proto3" json:"through,omitempty"`    // a role, the users label or a grant
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`            // explains any result other than an unconditional yes
 	Orphaned      bool                   `protobuf:"varint,5,opt,name=orphaned,proto3" json:"orphaned,omitempty"` // nobody can call by this name; why has the cause
+	Rules         []string               `protobuf:"bytes,6,rep,name=rules,proto3" json:"rules,omitempty"`        // ids of the grant in through, and of the deny rules in why
+	Group         string                 `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`        // set if the grant is to a group of which who is a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15051,7 +15951,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15064,7 +15964,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *Holder) GetWho() string {
@@ -15102,6 +16002,20 @@ func (x *Holder) GetOrphaned() bool {
 	return false
 }
 
+func (x *Holder) GetRules() []string {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Holder) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type ReplayUsesRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Since     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
@@ -15114,16 +16028,17 @@ type ReplayUsesRequest struct {
 	//	*ReplayUsesRequest_KeyClass
 	Change  isReplayUsesRequest_Change `protobuf_oneof:"change"`
 	Version uint32                     `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // only uses of this version of the key; 0: all
-	// Answer from the usage summaries, which is fast and covers archived files, but need not set used_grants. It needs key. It is
-	// ignored with a change, and while a node has no summary.
-	Summary       bool `protobuf:"varint,8,opt,name=summary,proto3" json:"summary,omitempty"`
+	// Leave out operations with the public key, and read the usage logs while a node has no summary. It needs key, and is ignored
+	// with a change. Release 0.5 reads the summaries only if this is set.
+	Summary       bool   `protobuf:"varint,8,opt,name=summary,proto3" json:"summary,omitempty"`
+	Prefix        string `protobuf:"bytes,9,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys whose names begin with this; release 0.5 ignores it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15135,7 +16050,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15148,7 +16063,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -15220,6 +16135,13 @@ func (x *ReplayUsesRequest) GetSummary() bool {
 	return false
 }
 
+func (x *ReplayUsesRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
 type isReplayUsesRequest_Change interface {
 	isReplayUsesRequest_Change()
 }
@@ -15242,24 +16164,28 @@ func (*ReplayUsesRequest_Class) isReplayUsesRequest_Change() {}
 
 func (*ReplayUsesRequest_KeyClass) isReplayUsesRequest_Change() {}
 
-// ReplayUsesReply summarises part of the usage logs. The same row may appear again on the next page.
+// ReplayUsesReply is one page of an answer. It may be empty before the last page, and rows and gaps may appear again.
 type ReplayUsesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*UseSum              `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	UsedGrants    []string               `protobuf:"bytes,4,rep,name=used_grants,json=usedGrants,proto3" json:"used_grants,omitempty"` // ids of the grants that allowed at least one use
+	UsedGrants    []string               `protobuf:"bytes,4,rep,name=used_grants,json=usedGrants,proto3" json:"used_grants,omitempty"` // ids of the grants that allowed at least one use, or may have
 	Needs         []*Approval            `protobuf:"bytes,5,rep,name=needs,proto3" json:"needs,omitempty"`                             // approvals that the change would need
 	Unanswered    []*UnansweredNode      `protobuf:"bytes,6,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
 	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`                              // that of the request; 0 from a release that ignores it
 	CountedSince  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=counted_since,json=countedSince,proto3" json:"counted_since,omitempty"` // set if the counts include uses before since, back to this time
+	Gaps          []*RecordGap           `protobuf:"bytes,9,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	UnknownGrants []string               `protobuf:"bytes,10,rep,name=unknown_grants,json=unknownGrants,proto3" json:"unknown_grants,omitempty"` // ids of the grants whose uses a gap may hide
+	// If false, the page is from the usage logs alone. It then lacks operations with public keys, and only unanswered shows gaps.
+	FromSummary   bool `protobuf:"varint,11,opt,name=from_summary,json=fromSummary,proto3" json:"from_summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15271,7 +16197,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15284,7 +16210,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -15343,6 +16269,27 @@ func (x *ReplayUsesReply) GetCountedSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ReplayUsesReply) GetGaps() []*RecordGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *ReplayUsesReply) GetUnknownGrants() []string {
+	if x != nil {
+		return x.UnknownGrants
+	}
+	return nil
+}
+
+func (x *ReplayUsesReply) GetFromSummary() bool {
+	if x != nil {
+		return x.FromSummary
+	}
+	return false
+}
+
 type AnalyseIncidentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -15354,7 +16301,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15366,7 +16313,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15379,7 +16326,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -15421,7 +16368,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15433,7 +16380,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15446,7 +16393,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -15530,7 +16477,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15542,7 +16489,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15555,7 +16502,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -15590,7 +16537,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15602,7 +16549,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15615,7 +16562,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -15649,7 +16596,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15661,7 +16608,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15674,7 +16621,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -15703,7 +16650,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15715,7 +16662,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15728,7 +16675,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *Remnant) GetKind() string {
@@ -15768,7 +16715,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15780,7 +16727,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15793,7 +16740,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -15863,7 +16810,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15875,7 +16822,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15888,7 +16835,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -15920,7 +16867,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15932,7 +16879,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15945,7 +16892,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 type ListApprovalsReply struct {
@@ -15958,7 +16905,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15970,7 +16917,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15983,7 +16930,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -16014,7 +16961,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16026,7 +16973,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16039,7 +16986,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -16095,7 +17042,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16107,7 +17054,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16120,7 +17067,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -16155,7 +17102,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16167,7 +17114,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16180,7 +17127,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -16213,7 +17160,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16225,7 +17172,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16238,7 +17185,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -16258,7 +17205,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16270,7 +17217,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16283,7 +17230,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -16342,7 +17289,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16354,7 +17301,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16367,7 +17314,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -16542,7 +17489,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16554,7 +17501,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16567,7 +17514,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -16604,7 +17551,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16616,7 +17563,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16629,7 +17576,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *Consent) GetBy() string {
@@ -16680,7 +17627,7 @@ type PasskeyAssertion struct {
 
 func (x *PasskeyAssertion) Reset() {
 	*x = PasskeyAssertion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16692,7 +17639,7 @@ func (x *PasskeyAssertion) String() string {
 func (*PasskeyAssertion) ProtoMessage() {}
 
 func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16705,7 +17652,7 @@ func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasskeyAssertion.ProtoReflect.Descriptor instead.
 func (*PasskeyAssertion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *PasskeyAssertion) GetPublicKey() []byte {
@@ -16751,7 +17698,7 @@ type Passkey struct {
 
 func (x *Passkey) Reset() {
 	*x = Passkey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16763,7 +17710,7 @@ func (x *Passkey) String() string {
 func (*Passkey) ProtoMessage() {}
 
 func (x *Passkey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16776,7 +17723,7 @@ func (x *Passkey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Passkey.ProtoReflect.Descriptor instead.
 func (*Passkey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *Passkey) GetId() string {
@@ -16837,7 +17784,7 @@ type ListPasskeysRequest struct {
 
 func (x *ListPasskeysRequest) Reset() {
 	*x = ListPasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16849,7 +17796,7 @@ func (x *ListPasskeysRequest) String() string {
 func (*ListPasskeysRequest) ProtoMessage() {}
 
 func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16862,7 +17809,7 @@ func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysRequest.ProtoReflect.Descriptor instead.
 func (*ListPasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ListPasskeysRequest) GetRequest() string {
@@ -16884,7 +17831,7 @@ type ListPasskeysReply struct {
 
 func (x *ListPasskeysReply) Reset() {
 	*x = ListPasskeysReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16896,7 +17843,7 @@ func (x *ListPasskeysReply) String() string {
 func (*ListPasskeysReply) ProtoMessage() {}
 
 func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16909,7 +17856,7 @@ func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysReply.ProtoReflect.Descriptor instead.
 func (*ListPasskeysReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ListPasskeysReply) GetItems() []*Passkey {
@@ -16950,7 +17897,7 @@ type AddPasskeyRequest struct {
 
 func (x *AddPasskeyRequest) Reset() {
 	*x = AddPasskeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16962,7 +17909,7 @@ func (x *AddPasskeyRequest) String() string {
 func (*AddPasskeyRequest) ProtoMessage() {}
 
 func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16975,7 +17922,7 @@ func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPasskeyRequest.ProtoReflect.Descriptor instead.
 func (*AddPasskeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *AddPasskeyRequest) GetName() string {
@@ -17004,7 +17951,7 @@ type RevokePasskeysRequest struct {
 
 func (x *RevokePasskeysRequest) Reset() {
 	*x = RevokePasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17016,7 +17963,7 @@ func (x *RevokePasskeysRequest) String() string {
 func (*RevokePasskeysRequest) ProtoMessage() {}
 
 func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17029,7 +17976,7 @@ func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokePasskeysRequest.ProtoReflect.Descriptor instead.
 func (*RevokePasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *RevokePasskeysRequest) GetRequestId() string {
@@ -17071,7 +18018,7 @@ type SetPasskeyAddressRequest struct {
 
 func (x *SetPasskeyAddressRequest) Reset() {
 	*x = SetPasskeyAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17083,7 +18030,7 @@ func (x *SetPasskeyAddressRequest) String() string {
 func (*SetPasskeyAddressRequest) ProtoMessage() {}
 
 func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17096,7 +18043,7 @@ func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasskeyAddressRequest.ProtoReflect.Descriptor instead.
 func (*SetPasskeyAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *SetPasskeyAddressRequest) GetRequestId() string {
@@ -17135,7 +18082,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17147,7 +18094,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17160,7 +18107,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -17222,7 +18169,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17234,7 +18181,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17247,7 +18194,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -17278,7 +18225,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17290,7 +18237,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17303,7 +18250,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -17349,7 +18296,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17361,7 +18308,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17374,7 +18321,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 type ListLockdownsReply struct {
@@ -17387,7 +18334,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17399,7 +18346,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17412,7 +18359,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -17441,7 +18388,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17453,7 +18400,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17466,7 +18413,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -17529,7 +18476,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17541,7 +18488,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17554,7 +18501,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -17707,7 +18654,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17719,7 +18666,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17732,7 +18679,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -17768,7 +18715,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17780,7 +18727,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17793,7 +18740,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -17885,7 +18832,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17897,7 +18844,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17910,7 +18857,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -17938,7 +18885,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17950,7 +18897,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17963,7 +18910,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -17995,7 +18942,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18007,7 +18954,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18020,7 +18967,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 type GetSelfReply struct {
@@ -18042,7 +18989,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18054,7 +19001,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18067,7 +19014,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -18153,7 +19100,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18165,7 +19112,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18178,7 +19125,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -18220,7 +19167,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18232,7 +19179,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18245,7 +19192,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -18281,7 +19228,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18293,7 +19240,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18306,7 +19253,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -18347,7 +19294,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18359,7 +19306,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18372,7 +19319,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -18401,7 +19348,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18413,7 +19360,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18426,7 +19373,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -18465,7 +19412,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18477,7 +19424,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18490,7 +19437,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 type EnrolFactorReply struct {
@@ -18503,7 +19450,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18515,7 +19462,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18528,7 +19475,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -18555,7 +19502,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18567,7 +19514,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18580,7 +19527,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -18607,7 +19554,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18619,7 +19566,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18632,7 +19579,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -18660,7 +19607,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18672,7 +19619,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18685,7 +19632,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -18723,7 +19670,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18735,7 +19682,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18748,7 +19695,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -18806,7 +19753,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18818,7 +19765,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18831,7 +19778,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -18874,7 +19821,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18886,7 +19833,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18899,7 +19846,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -18940,7 +19887,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18952,7 +19899,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18965,7 +19912,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -19043,7 +19990,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19055,7 +20002,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19068,7 +20015,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -19120,7 +20067,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19132,7 +20079,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19145,7 +20092,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -19250,7 +20197,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19262,7 +20209,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19275,7 +20222,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -19312,7 +20259,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19324,7 +20271,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19337,7 +20284,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -19386,7 +20333,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19398,7 +20345,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19411,7 +20358,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -19458,7 +20405,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19470,7 +20417,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19483,7 +20430,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -19586,7 +20533,7 @@ type ListUsesReply struct {
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19598,7 +20545,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19611,7 +20558,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 // Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
@@ -19660,7 +20607,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19672,7 +20619,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19685,7 +20632,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -19747,7 +20694,7 @@ type Use struct {
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19759,7 +20706,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19772,7 +20719,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *Use) GetNode() string {
@@ -19976,7 +20923,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19988,7 +20935,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20001,7 +20948,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 type TreeHeadsReply struct {
@@ -20014,7 +20961,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20026,7 +20973,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20039,7 +20986,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -20070,7 +21017,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20082,7 +21029,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20095,7 +21042,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -20149,7 +21096,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20161,7 +21108,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20174,7 +21121,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -20201,7 +21148,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20213,7 +21160,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20226,7 +21173,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -20297,7 +21244,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20309,7 +21256,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20322,7 +21269,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -20368,7 +21315,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20380,7 +21327,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20393,7 +21340,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -20442,7 +21389,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20454,7 +21401,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20467,7 +21414,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -20502,7 +21449,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20514,7 +21461,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20527,7 +21474,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -20562,7 +21509,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20574,7 +21521,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20587,7 +21534,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -20632,7 +21579,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20644,7 +21591,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20657,7 +21604,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -20741,7 +21688,7 @@ type WalletApprovers struct {
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20753,7 +21700,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20766,7 +21713,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -20809,7 +21756,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20821,7 +21768,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20834,7 +21781,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -20925,7 +21872,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20937,7 +21884,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20950,7 +21897,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -20986,7 +21933,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20998,7 +21945,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21011,7 +21958,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -21056,7 +22003,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21068,7 +22015,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21081,7 +22028,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -21173,7 +22120,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21185,7 +22132,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21198,7 +22145,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *CallRule) GetContract() string {
@@ -21234,7 +22181,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21246,7 +22193,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21259,7 +22206,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -21307,7 +22254,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21319,7 +22266,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21332,7 +22279,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *Wallet) GetName() string {
@@ -21463,7 +22410,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21475,7 +22422,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21488,7 +22435,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -21563,7 +22510,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21575,7 +22522,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21588,7 +22535,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -21693,7 +22640,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21705,7 +22652,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21718,7 +22665,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -21751,7 +22698,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21763,7 +22710,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21776,7 +22723,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -21797,7 +22744,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21809,7 +22756,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21822,7 +22769,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -21857,7 +22804,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21869,7 +22816,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21882,7 +22829,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -21916,7 +22863,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21928,7 +22875,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21941,7 +22888,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -21973,7 +22920,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21985,7 +22932,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21998,7 +22945,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -22062,7 +23009,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22074,7 +23021,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22087,7 +23034,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -22129,7 +23076,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22141,7 +23088,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22154,7 +23101,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -22198,7 +23145,7 @@ type ChangeAddressListRequest struct {
 
 func (x *ChangeAddressListRequest) Reset() {
 	*x = ChangeAddressListRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22210,7 +23157,7 @@ func (x *ChangeAddressListRequest) String() string {
 func (*ChangeAddressListRequest) ProtoMessage() {}
 
 func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22223,7 +23170,7 @@ func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *ChangeAddressListRequest) GetRequestId() string {
@@ -22308,7 +23255,7 @@ type GetAddressListsRequest struct {
 
 func (x *GetAddressListsRequest) Reset() {
 	*x = GetAddressListsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22320,7 +23267,7 @@ func (x *GetAddressListsRequest) String() string {
 func (*GetAddressListsRequest) ProtoMessage() {}
 
 func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22333,7 +23280,7 @@ func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *GetAddressListsRequest) GetName() string {
@@ -22376,7 +23323,7 @@ type AddressListsReply struct {
 
 func (x *AddressListsReply) Reset() {
 	*x = AddressListsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22388,7 +23335,7 @@ func (x *AddressListsReply) String() string {
 func (*AddressListsReply) ProtoMessage() {}
 
 func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22401,7 +23348,7 @@ func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
 func (*AddressListsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *AddressListsReply) GetLists() []*AddressList {
@@ -22447,7 +23394,7 @@ type AddressList struct {
 
 func (x *AddressList) Reset() {
 	*x = AddressList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22459,7 +23406,7 @@ func (x *AddressList) String() string {
 func (*AddressList) ProtoMessage() {}
 
 func (x *AddressList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22472,7 +23419,7 @@ func (x *AddressList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
 func (*AddressList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *AddressList) GetName() string {
@@ -22536,7 +23483,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22548,7 +23495,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22561,7 +23508,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -22608,7 +23555,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22620,7 +23567,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22633,7 +23580,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -22697,7 +23644,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22709,7 +23656,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22722,7 +23669,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -22758,7 +23705,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22770,7 +23717,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22783,7 +23730,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -22816,7 +23763,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22828,7 +23775,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22841,7 +23788,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -22860,7 +23807,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22872,7 +23819,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22885,7 +23832,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -22917,7 +23864,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22929,7 +23876,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22942,7 +23889,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -23043,7 +23990,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23055,7 +24002,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23068,7 +24015,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -23122,7 +24069,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23134,7 +24081,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23147,7 +24094,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -23226,7 +24173,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23238,7 +24185,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23251,7 +24198,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -23350,7 +24297,7 @@ type WalletHistoryRequest struct {
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23362,7 +24309,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23375,7 +24322,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -23419,7 +24366,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23431,7 +24378,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23444,7 +24391,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -23506,13 +24453,14 @@ type SignedTransaction struct {
 	Delegation    *WalletPayment         `protobuf:"bytes,111,opt,name=delegation,proto3" json:"delegation,omitempty"`                // Tron: the staked amount whose energy is lent or taken back; it pays nothing
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,120,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // the expiration of a Tron transaction; from feature level 4, like blockhash
 	Blockhash     string                 `protobuf:"bytes,121,opt,name=blockhash,proto3" json:"blockhash,omitempty"`                  // the recent blockhash of a Solana transaction
+	References    []string               `protobuf:"bytes,130,rep,name=references,proto3" json:"references,omitempty"`                // the reference accounts of a Solana transaction; from feature level 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23524,7 +24472,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23537,7 +24485,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -23694,6 +24642,13 @@ func (x *SignedTransaction) GetBlockhash() string {
 	return ""
 }
 
+func (x *SignedTransaction) GetReferences() []string {
+	if x != nil {
+		return x.References
+	}
+	return nil
+}
+
 // WalletCoin is an amount of the chain's own coin at one of the wallet's addresses.
 type WalletCoin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -23707,7 +24662,7 @@ type WalletCoin struct {
 
 func (x *WalletCoin) Reset() {
 	*x = WalletCoin{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23719,7 +24674,7 @@ func (x *WalletCoin) String() string {
 func (*WalletCoin) ProtoMessage() {}
 
 func (x *WalletCoin) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23732,7 +24687,7 @@ func (x *WalletCoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
 func (*WalletCoin) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *WalletCoin) GetOutpoint() string {
@@ -23777,7 +24732,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23789,7 +24744,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23802,7 +24757,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -23866,7 +24821,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23878,7 +24833,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23891,7 +24846,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -23967,6 +24922,7 @@ func (x *Allowance) GetSwept() bool {
 type Issuer struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                 // name of the issuer's key
+	Stopped           string                 `protobuf:"bytes,90,opt,name=stopped,proto3" json:"stopped,omitempty"`          // human-readable: why the issuer cannot issue now; empty: it can
 	Issues            string                 `protobuf:"bytes,2,opt,name=issues,proto3" json:"issues,omitempty"`             // x509, ssh or jwt
 	Url               string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                   // base URL from which verifiers fetch its documents; empty: not published
 	Certificates      []*IssuerCertificate   `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"` // for x509: one for each key version that has a certificate
@@ -23977,13 +24933,14 @@ type Issuer struct {
 	TrustingRules     []string               `protobuf:"bytes,9,rep,name=trusting_rules,json=trustingRules,proto3" json:"trusting_rules,omitempty"`              // trust rules of this cluster that admit clients of one of its versions; omitted from lists
 	TrustingProviders []string               `protobuf:"bytes,10,rep,name=trusting_providers,json=trustingProviders,proto3" json:"trusting_providers,omitempty"` // providers whose servers this cluster verifies with one of its versions; omitted from lists
 	Imported          bool                   `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                                           // a version of the key was imported, so a copy outside the cluster can issue without a record
+	AutoRenew         *IssuerRenewal         `protobuf:"bytes,70,opt,name=auto_renew,json=autoRenew,proto3" json:"auto_renew,omitempty"`                         // absent: the CA does not renew itself
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23995,7 +24952,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24008,12 +24965,19 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *Issuer) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *Issuer) GetStopped() string {
+	if x != nil {
+		return x.Stopped
 	}
 	return ""
 }
@@ -24088,6 +25052,106 @@ func (x *Issuer) GetImported() bool {
 	return false
 }
 
+func (x *Issuer) GetAutoRenew() *IssuerRenewal {
+	if x != nil {
+		return x.AutoRenew
+	}
+	return nil
+}
+
+// IssuerRenewal is a standing order to replace the key and the certificate of an intermediate CA.
+type IssuerRenewal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`   // the identity whose rights each renewal uses
+	Parent        string                 `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"` // empty: an external CA, so that the order only raises an alert
+	Life          *durationpb.Duration   `protobuf:"bytes,3,opt,name=life,proto3" json:"life,omitempty"`     // of each certificate, unless the parent ends earlier
+	GivenAt       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=given_at,json=givenAt,proto3" json:"given_at,omitempty"`
+	NextAt        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"` // absent while a successor waits, or if the key ends first
+	Successor     uint32                 `protobuf:"varint,6,opt,name=successor,proto3" json:"successor,omitempty"`        // the version that is certified and does not issue yet; 0: none
+	Obstacle      string                 `protobuf:"bytes,7,opt,name=obstacle,proto3" json:"obstacle,omitempty"`           // what prevents the next renewal, and which command helps; empty: nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuerRenewal) Reset() {
+	*x = IssuerRenewal{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuerRenewal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuerRenewal) ProtoMessage() {}
+
+func (x *IssuerRenewal) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuerRenewal.ProtoReflect.Descriptor instead.
+func (*IssuerRenewal) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+}
+
+func (x *IssuerRenewal) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *IssuerRenewal) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
+func (x *IssuerRenewal) GetLife() *durationpb.Duration {
+	if x != nil {
+		return x.Life
+	}
+	return nil
+}
+
+func (x *IssuerRenewal) GetGivenAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GivenAt
+	}
+	return nil
+}
+
+func (x *IssuerRenewal) GetNextAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NextAt
+	}
+	return nil
+}
+
+func (x *IssuerRenewal) GetSuccessor() uint32 {
+	if x != nil {
+		return x.Successor
+	}
+	return 0
+}
+
+func (x *IssuerRenewal) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
 type IssuerCertificate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -24108,7 +25172,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24120,7 +25184,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24133,7 +25197,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -24237,7 +25301,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24249,7 +25313,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24262,7 +25326,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *Template) GetName() string {
@@ -24354,7 +25418,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24366,7 +25430,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24379,7 +25443,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *Issued) GetSerial() string {
@@ -24463,7 +25527,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24475,7 +25539,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24488,7 +25552,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -24522,7 +25586,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24534,7 +25598,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24547,7 +25611,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -24574,7 +25638,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24586,7 +25650,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24599,7 +25663,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -24627,7 +25691,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24639,7 +25703,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24652,7 +25716,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -24684,14 +25748,15 @@ type CheckIssuerRequest struct {
 	Url    string                 `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`       // as in SetIssuerRequest; empty: not published
 	// The planned call of IssueAuthority; its key and csr are ignored. Without a name, it stands for a call of RequestCertificate.
 	Certificate   *IssueAuthorityRequest `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Chain         string                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"` // instead of certificate, for a key that will be imported: its chain, as in SetIssuerRequest
+	Chain         string                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"`                           // instead of certificate, for a key that will be imported: its chain, as in SetIssuerRequest
+	AutoRenew     bool                   `protobuf:"varint,7,opt,name=auto_renew,json=autoRenew,proto3" json:"auto_renew,omitempty"` // with certificate: a standing order will follow
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24703,7 +25768,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24716,7 +25781,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -24761,6 +25826,13 @@ func (x *CheckIssuerRequest) GetChain() string {
 	return ""
 }
 
+func (x *CheckIssuerRequest) GetAutoRenew() bool {
+	if x != nil {
+		return x.AutoRenew
+	}
+	return false
+}
+
 type CheckIssuerReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -24770,7 +25842,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24782,7 +25854,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24795,7 +25867,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -24806,18 +25878,21 @@ func (x *CheckIssuerReply) GetIndex() uint64 {
 }
 
 type SetIssuerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Url           *string                `protobuf:"bytes,3,opt,name=url,proto3,oneof" json:"url,omitempty"` // absent: unchanged; empty: stop publishing
-	Chain         string                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"`   // PEM: a certificate for a version of the key, and its chain up to the root; empty: none is added
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Url       *string                `protobuf:"bytes,3,opt,name=url,proto3,oneof" json:"url,omitempty"` // absent: unchanged; empty: stop publishing
+	Chain     string                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"`   // PEM: a certificate for a version of the key, and its chain up to the root; empty: none is added
+	// Gives or ends the standing order to renew the CA; absent: unchanged. Send it without url and chain. Needs feature level 5.
+	AutoRenew     *bool                `protobuf:"varint,5,opt,name=auto_renew,json=autoRenew,proto3,oneof" json:"auto_renew,omitempty"`
+	RenewalLife   *durationpb.Duration `protobuf:"bytes,6,opt,name=renewal_life,json=renewalLife,proto3" json:"renewal_life,omitempty"` // with auto_renew; absent: that of the present order, or of the certificate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24829,7 +25904,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24842,7 +25917,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -24873,6 +25948,20 @@ func (x *SetIssuerRequest) GetChain() string {
 	return ""
 }
 
+func (x *SetIssuerRequest) GetAutoRenew() bool {
+	if x != nil && x.AutoRenew != nil {
+		return *x.AutoRenew
+	}
+	return false
+}
+
+func (x *SetIssuerRequest) GetRenewalLife() *durationpb.Duration {
+	if x != nil {
+		return x.RenewalLife
+	}
+	return nil
+}
+
 type SetTemplateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -24884,7 +25973,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24896,7 +25985,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24909,7 +25998,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -24944,7 +26033,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24956,7 +26045,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24969,7 +26058,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -25003,7 +26092,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25015,7 +26104,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25028,7 +26117,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -25055,7 +26144,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25067,7 +26156,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25080,7 +26169,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -25117,7 +26206,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25129,7 +26218,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25142,7 +26231,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -25246,7 +26335,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25258,7 +26347,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25271,7 +26360,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -25344,7 +26433,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25356,7 +26445,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25369,7 +26458,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -25427,7 +26516,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25439,7 +26528,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25452,7 +26541,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -25505,7 +26594,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25517,7 +26606,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25530,7 +26619,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -25595,7 +26684,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25607,7 +26696,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25620,7 +26709,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -25668,7 +26757,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25680,7 +26769,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25693,7 +26782,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -25724,7 +26813,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25736,7 +26825,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25749,7 +26838,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -25805,7 +26894,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25817,7 +26906,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25830,7 +26919,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -25875,7 +26964,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25887,7 +26976,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25900,7 +26989,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -25972,7 +27061,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25984,7 +27073,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25997,7 +27086,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -26032,7 +27121,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26044,7 +27133,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26057,7 +27146,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -26096,7 +27185,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26108,7 +27197,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26121,7 +27210,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *Custodian) GetName() string {
@@ -26177,7 +27266,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26189,7 +27278,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26202,7 +27291,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *RosterNode) GetId() string {
@@ -26236,7 +27325,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26248,7 +27337,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26261,7 +27350,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -26297,7 +27386,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26309,7 +27398,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26322,7 +27411,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -26417,7 +27506,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26429,7 +27518,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26442,7 +27531,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -26507,7 +27596,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26519,7 +27608,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26532,7 +27621,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -26582,7 +27671,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26594,7 +27683,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26607,7 +27696,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -26648,7 +27737,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26660,7 +27749,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26673,7 +27762,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -26710,7 +27799,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26722,7 +27811,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26735,7 +27824,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -26811,7 +27900,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26823,7 +27912,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26836,7 +27925,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -26863,7 +27952,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26875,7 +27964,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26888,7 +27977,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -26917,7 +28006,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26929,7 +28018,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26942,7 +28031,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -26985,7 +28074,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26997,7 +28086,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27010,7 +28099,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -27047,7 +28136,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27059,7 +28148,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27072,7 +28161,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -27128,7 +28217,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27140,7 +28229,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27153,7 +28242,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -27224,7 +28313,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27236,7 +28325,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27249,7 +28338,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -27292,7 +28381,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27304,7 +28393,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27317,7 +28406,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -27360,7 +28449,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27372,7 +28461,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27385,7 +28474,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -27426,7 +28515,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27438,7 +28527,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27451,7 +28540,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -27480,7 +28569,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27492,7 +28581,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27505,7 +28594,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -27547,7 +28636,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27559,7 +28648,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27572,7 +28661,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -27610,7 +28699,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27622,7 +28711,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27635,7 +28724,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -27691,7 +28780,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27703,7 +28792,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27716,7 +28805,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -27752,7 +28841,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27764,7 +28853,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27777,7 +28866,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -27820,7 +28909,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27832,7 +28921,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27845,7 +28934,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -27877,19 +28966,22 @@ func (x *SignRosterRequest) GetSignature() []byte {
 }
 
 type StartAppointmentRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Csr           []byte                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`    // DER PKCS#10; the private key stays with the new administrator
-	Ttl           *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`    // lifetime of the certificate; 0: 90 days; at most 398 days
-	Sole          bool                   `protobuf:"varint,5,opt,name=sole,proto3" json:"sole,omitempty"` // revokes the certificates of all other administrators
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RequestId string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Csr       []byte                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`    // DER PKCS#10; the private key stays with the new administrator
+	Ttl       *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`    // lifetime of the certificate; 0: 90 days; at most 398 days
+	Sole      bool                   `protobuf:"varint,5,opt,name=sole,proto3" json:"sole,omitempty"` // revokes the certificates of all other administrators
+	// Instead of name, csr and sole: at most 16 approvers whose certificates have expired, of rules that lack their quorum. Needs feature
+	// level 5.
+	Approvers     []*ApproverRequest `protobuf:"bytes,6,rep,name=approvers,proto3" json:"approvers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27901,7 +28993,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27914,7 +29006,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -27952,6 +29044,127 @@ func (x *StartAppointmentRequest) GetSole() bool {
 	return false
 }
 
+func (x *StartAppointmentRequest) GetApprovers() []*ApproverRequest {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
+// ApproverRequest asks for the new certificate of an existing approver.
+type ApproverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // user, auditor or administrator, as in the expired certificate
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Csr           []byte                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"` // DER PKCS#10, for a new key that the approver generated
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApproverRequest) Reset() {
+	*x = ApproverRequest{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApproverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApproverRequest) ProtoMessage() {}
+
+func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApproverRequest.ProtoReflect.Descriptor instead.
+func (*ApproverRequest) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+}
+
+func (x *ApproverRequest) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *ApproverRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ApproverRequest) GetCsr() []byte {
+	if x != nil {
+		return x.Csr
+	}
+	return nil
+}
+
+// Reappointment is the new certificate of an approver.
+type Reappointment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Record        *Certificate           `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`           // what is signed; its origin is that of the expired certificate
+	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // DER; not valid until the ceremony is complete
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reappointment) Reset() {
+	*x = Reappointment{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reappointment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reappointment) ProtoMessage() {}
+
+func (x *Reappointment) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reappointment.ProtoReflect.Descriptor instead.
+func (*Reappointment) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+}
+
+func (x *Reappointment) GetRecord() *Certificate {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Reappointment) GetCertificate() []byte {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
 type SignAppointmentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -27964,7 +29177,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27976,7 +29189,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27989,7 +29202,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -28026,14 +29239,15 @@ type Appointment struct {
 	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // DER; not valid until the ceremony is complete
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`            // index of the log entry that proposed it; the signatures cover it
 	Signatures    []*RosterSignature     `protobuf:"bytes,4,rep,name=signatures,proto3" json:"signatures,omitempty"`
-	Sole          bool                   `protobuf:"varint,5,opt,name=sole,proto3" json:"sole,omitempty"` // it revokes the certificates of all other administrators
+	Sole          bool                   `protobuf:"varint,5,opt,name=sole,proto3" json:"sole,omitempty"`          // it revokes the certificates of all other administrators
+	Approvers     []*Reappointment       `protobuf:"bytes,6,rep,name=approvers,proto3" json:"approvers,omitempty"` // instead of record, certificate and sole
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28045,7 +29259,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28058,7 +29272,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -28096,6 +29310,13 @@ func (x *Appointment) GetSole() bool {
 	return false
 }
 
+func (x *Appointment) GetApprovers() []*Reappointment {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
 type GetCeremonyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`           // empty: by purpose
@@ -28106,7 +29327,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28118,7 +29339,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28131,7 +29352,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -28157,7 +29378,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28169,7 +29390,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28182,7 +29403,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -28202,7 +29423,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28214,7 +29435,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28227,7 +29448,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -28254,7 +29475,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28266,7 +29487,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28279,7 +29500,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -28323,7 +29544,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28335,7 +29556,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28348,7 +29569,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
 }
 
 func (x *Ceremony) GetId() string {
@@ -28497,7 +29718,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28509,7 +29730,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28522,7 +29743,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -28573,7 +29794,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28585,7 +29806,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28598,7 +29819,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -28650,7 +29871,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28662,7 +29883,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28675,7 +29896,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -28730,7 +29951,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28742,7 +29963,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28755,7 +29976,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -28785,7 +30006,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28797,7 +30018,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28810,7 +30031,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -28860,7 +30081,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28872,7 +30093,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28885,7 +30106,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -28918,7 +30139,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28930,7 +30151,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28943,7 +30164,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -28963,7 +30184,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28975,7 +30196,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28988,7 +30209,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -29014,7 +30235,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29026,7 +30247,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29039,7 +30260,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -29061,7 +30282,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29073,7 +30294,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29086,7 +30307,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -29125,7 +30346,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29137,7 +30358,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29150,7 +30371,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
 }
 
 type GetRostersReply struct {
@@ -29168,7 +30389,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29180,7 +30401,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29193,7 +30414,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -29250,7 +30471,7 @@ type HybridKey struct {
 
 func (x *HybridKey) Reset() {
 	*x = HybridKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29262,7 +30483,7 @@ func (x *HybridKey) String() string {
 func (*HybridKey) ProtoMessage() {}
 
 func (x *HybridKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29275,7 +30496,7 @@ func (x *HybridKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
 func (*HybridKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
 }
 
 func (x *HybridKey) GetNode() string {
@@ -29308,7 +30529,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29320,7 +30541,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29333,7 +30554,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -29354,7 +30575,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29366,7 +30587,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29379,7 +30600,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -29416,7 +30637,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29428,7 +30649,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29441,7 +30662,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
 }
 
 func (x *SealMode) GetNode() string {
@@ -29487,7 +30708,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29499,7 +30720,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29512,7 +30733,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
 }
 
 func (x *NodeView) GetNode() string {
@@ -29567,7 +30788,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29579,7 +30800,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29592,7 +30813,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -29625,7 +30846,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29637,7 +30858,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29650,7 +30871,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -30060,7 +31281,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"2\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"\xf0\x02\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\x91\x03\n" +
 	"\x10ChangeKeyRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -30072,7 +31293,38 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"occurredAt\x12/\n" +
 	"\x05after\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05after\x12+\n" +
 	"\x11refuse_signatures\x18\b \x01(\bR\x10refuseSignatures\x12&\n" +
-	"\x0foverride_in_use\x18\x14 \x01(\bR\roverrideInUse\"\xc9\x01\n" +
+	"\x0foverride_in_use\x18\x14 \x01(\bR\roverrideInUse\x12\x1f\n" +
+	"\vif_finished\x18\x15 \x01(\bR\n" +
+	"ifFinished\"\x8a\x01\n" +
+	"\x0eSignOffRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05below\x18\x03 \x01(\rR\x05below\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x17\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\x9f\x02\n" +
+	"\fSignOffReply\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bversions\x18\x03 \x03(\rR\bversions\x12#\n" +
+	"\rother_callers\x18\x04 \x03(\tR\fotherCallers\x12,\n" +
+	"\x12other_caller_count\x18\x05 \x01(\rR\x10otherCallerCount\x12-\n" +
+	"\x12callers_incomplete\x18\x06 \x01(\bR\x11callersIncomplete\x121\n" +
+	"\x05needs\x18\a \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\"}\n" +
+	"\x16WithdrawSignOffRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xbd\x02\n" +
+	"\rVersionFinish\x12\x1a\n" +
+	"\bfinished\x18\x01 \x01(\bR\bfinished\x12\x1c\n" +
+	"\tstatement\x18\x02 \x01(\tR\tstatement\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12>\n" +
+	"\rsigned_off_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vsignedOffAt\x12\"\n" +
+	"\rsigned_off_by\x18\x05 \x01(\tR\vsignedOffBy\x12=\n" +
+	"\fwithdrawn_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vwithdrawnAt\x12#\n" +
+	"\rwithdrawn_for\x18\a \x01(\tR\fwithdrawnFor\"\xc9\x01\n" +
 	"\x13CheckKeyChangeReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x121\n" +
 	"\x05needs\x18\x02 \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12(\n" +
@@ -30100,7 +31352,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x13ListDependantsReply\x12:\n" +
 	"\x05items\x18\x01 \x03(\v2$.conclave.vault.v1.VersionDependantsR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xd3\x06\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xcd\a\n" +
 	"\x11VersionDependants\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x14\n" +
@@ -30122,7 +31374,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\tobstacles\x18\x0f \x03(\tR\tobstacles\x12%\n" +
 	"\x0eneeds_override\x18\x10 \x01(\bR\rneedsOverride\x12I\n" +
 	"\x0fearlier_callers\x18\x1e \x03(\v2 .conclave.vault.v1.VersionCallerR\x0eearlierCallers\x12A\n" +
-	"\tremainder\x18\x1f \x01(\v2#.conclave.vault.v1.VersionRemainderR\tremainder\"~\n" +
+	"\tremainder\x18\x1f \x01(\v2#.conclave.vault.v1.VersionRemainderR\tremainder\x128\n" +
+	"\x06finish\x18  \x01(\v2 .conclave.vault.v1.VersionFinishR\x06finish\x12>\n" +
+	"\rlate_write_at\x18! \x01(\v2\x1a.google.protobuf.TimestampR\vlateWriteAt\"~\n" +
 	"\x10VersionRemainder\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\x04R\x06writes\x12\x18\n" +
 	"\arewraps\x18\x02 \x01(\x04R\arewraps\x12\x18\n" +
@@ -30137,10 +31391,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x120\n" +
 	"\x05first\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
-	"\aversion\x18\a \x01(\rR\aversion\"\xbf\x01\n" +
+	"\aversion\x18\a \x01(\rR\aversion\"\xd1\x01\n" +
 	"\tRecordGap\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x16\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x10\n" +
+	"\x03key\x18\n" +
+	" \x01(\tR\x03key\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12.\n" +
 	"\x04from\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x14\n" +
@@ -30180,8 +31436,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
-	"\x04some\x18\x03 \x01(\bR\x04some\"\xb9\n" +
-	"\n" +
+	"\x04some\x18\x03 \x01(\bR\x04some\"\x8c\v\n" +
 	"\x03Key\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -30226,10 +31481,20 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04kind\x18[ \x01(\tR\x04kind\x12\x14\n" +
 	"\x05decoy\x18_ \x01(\bR\x05decoy\x122\n" +
 	"\x06copies\x18x \x03(\v2\x1a.conclave.vault.v1.KeyCopyR\x06copies\x12M\n" +
-	"\x10skipped_controls\x18\x82\x01 \x03(\v2!.conclave.vault.v1.SkippedControlR\x0fskippedControls\"<\n" +
+	"\x10skipped_controls\x18\x82\x01 \x03(\v2!.conclave.vault.v1.SkippedControlR\x0fskippedControls\x121\n" +
+	"\x05steps\x18\x83\x01 \x03(\v2\x1a.conclave.vault.v1.KeyStepR\x05steps\x12\x1e\n" +
+	"\n" +
+	"rolls_over\x18\x84\x01 \x01(\bR\trollsOver\"\xb8\x01\n" +
+	"\aKeyStep\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1b\n" +
+	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
+	"\x05stuck\x18\x05 \x01(\bR\x05stuck\x12\x1a\n" +
+	"\bversions\x18\x06 \x01(\rR\bversions\"<\n" +
 	"\x0eSkippedControl\x12\x18\n" +
 	"\acontrol\x18\x01 \x01(\tR\acontrol\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xfd\v\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xb7\f\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -30271,7 +31536,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x12signatures_refused\x18L \x01(\bR\x11signaturesRefused\x120\n" +
 	"\x14destruction_held_for\x18P \x01(\tR\x12destructionHeldFor\x12*\n" +
 	"\x11in_use_overridden\x18Q \x01(\bR\x0finUseOverridden\x124\n" +
-	"\x16deactivated_by_command\x18R \x01(\bR\x14deactivatedByCommand\"\x83\x01\n" +
+	"\x16deactivated_by_command\x18R \x01(\bR\x14deactivatedByCommand\x128\n" +
+	"\x06finish\x18S \x01(\v2 .conclave.vault.v1.VersionFinishR\x06finish\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -30326,7 +31592,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\aerasure\x18\x03 \x01(\tR\aerasure\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12*\n" +
 	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12#\n" +
-	"\rstorage_epoch\x18\x06 \x01(\rR\fstorageEpoch\"\xaa\t\n" +
+	"\rstorage_epoch\x18\x06 \x01(\rR\fstorageEpoch\"\xea\n" +
+	"\n" +
 	"\x05Class\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12#\n" +
@@ -30358,7 +31625,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x16decrypt_without_quorum\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\x14decryptWithoutQuorum\x12;\n" +
 	"\x1adecrypt_without_quorum_for\x18\x18 \x03(\tR\x17decryptWithoutQuorumFor\x12D\n" +
 	"\x10certificate_life\x18\x19 \x01(\v2\x19.google.protobuf.DurationR\x0fcertificateLife\x12?\n" +
-	"\x0eprotect_in_use\x18\x1a \x01(\v2\x19.google.protobuf.DurationR\fprotectInUse\"q\n" +
+	"\x0eprotect_in_use\x18\x1a \x01(\v2\x19.google.protobuf.DurationR\fprotectInUse\x12>\n" +
+	"\rdata_lifetime\x18\x1b \x01(\v2\x19.google.protobuf.DurationR\fdataLifetime\x12@\n" +
+	"\x0epublish_before\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\rpublishBefore\x12<\n" +
+	"\fauto_destroy\x18\x1d \x01(\v2\x19.google.protobuf.DurationR\vautoDestroy\"q\n" +
 	"\x06Budget\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -30666,9 +31936,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"shared_key\x18\x04 \x01(\fR\tsharedKey\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"2\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\"S\n" +
 	"\rStatusRequest\x12!\n" +
-	"\fskip_digests\x18\x01 \x01(\bR\vskipDigests\"\x83\v\n" +
+	"\fskip_digests\x18\x01 \x01(\bR\vskipDigests\x12\x1f\n" +
+	"\vcheck_hosts\x18\x02 \x01(\bR\n" +
+	"checkHosts\"\x83\v\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +
@@ -30707,7 +31979,39 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\x12\x18\n" +
 	"\awallets\x18Z \x01(\x04R\awallets\x12.\n" +
 	"\x13master_post_quantum\x18d \x01(\bR\x11masterPostQuantum\x12U\n" +
-	"\x19master_post_quantum_since\x18e \x01(\v2\x1a.google.protobuf.TimestampR\x16masterPostQuantumSince\"\xec\x01\n" +
+	"\x19master_post_quantum_since\x18e \x01(\v2\x1a.google.protobuf.TimestampR\x16masterPostQuantumSince\"\xb9\x01\n" +
+	"\x13ListCalendarRequest\x121\n" +
+	"\x06within\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06within\x12\x1d\n" +
+	"\n" +
+	"needs_work\x18\x02 \x01(\bR\tneedsWork\x12\x14\n" +
+	"\x05alert\x18\x03 \x01(\tR\x05alert\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\x05R\bpageSize\"\xc6\x01\n" +
+	"\x11ListCalendarReply\x126\n" +
+	"\x05items\x18\x01 \x03(\v2 .conclave.vault.v1.CalendarEntryR\x05items\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12!\n" +
+	"\fsilent_nodes\x18\x04 \x03(\tR\vsilentNodes\x12\x18\n" +
+	"\apartial\x18\x05 \x01(\bR\apartial\"\xb7\x03\n" +
+	"\rCalendarEntry\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\x12\x0e\n" +
+	"\x02id\x18\x05 \x01(\tR\x02id\x12\x12\n" +
+	"\x04role\x18\x06 \x01(\tR\x04role\x123\n" +
+	"\aends_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x06endsAt\x12\x14\n" +
+	"\x05ended\x18\b \x01(\bR\x05ended\x12<\n" +
+	"\flast_used_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastUsedAt\x12#\n" +
+	"\rrenews_itself\x18\n" +
+	" \x01(\bR\frenewsItself\x12\x18\n" +
+	"\acommand\x18\v \x01(\tR\acommand\x12\x14\n" +
+	"\x05alert\x18\f \x01(\tR\x05alert\x12\x1a\n" +
+	"\bseverity\x18\r \x01(\tR\bseverity\x12\x1c\n" +
+	"\taddresses\x18\x0e \x03(\tR\taddresses\x12\x16\n" +
+	"\x06detail\x18\x0f \x01(\tR\x06detail\"\xec\x01\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x12\n" +
@@ -30736,7 +32040,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x17AcknowledgeAlertRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xaf\t\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xef\t\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -30780,7 +32084,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\anetwork\x18e \x01(\tR\anetwork\x12!\n" +
 	"\facross_sites\x18f \x01(\bR\vacrossSites\x121\n" +
 	"\x05links\x18g \x03(\v2\x1b.conclave.vault.v1.NodeLinkR\x05links\x128\n" +
-	"\afitness\x18h \x01(\v2\x1e.conclave.vault.v1.NodeFitnessR\afitness\"\xd1\x01\n" +
+	"\afitness\x18h \x01(\v2\x1e.conclave.vault.v1.NodeFitnessR\afitness\x12>\n" +
+	"\vhost_checks\x18\xaa\x01 \x03(\v2\x1c.conclave.vault.v1.HostCheckR\n" +
+	"hostChecks\"e\n" +
+	"\tHostCheck\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
+	"\x05found\x18\x03 \x01(\tR\x05found\x12\x16\n" +
+	"\x06advice\x18\x04 \x01(\tR\x06advice\"\xd1\x01\n" +
 	"\vNodeFitness\x12<\n" +
 	"\fdisk_latency\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\vdiskLatency\x12\x1b\n" +
 	"\tdisk_slow\x18\x02 \x01(\bR\bdiskSlow\x12!\n" +
@@ -31171,13 +32482,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"T\n" +
 	"\vWhoCanReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.HolderR\x05items\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"t\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xa0\x01\n" +
 	"\x06Holder\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x10\n" +
 	"\x03may\x18\x02 \x01(\tR\x03may\x12\x18\n" +
 	"\athrough\x18\x03 \x01(\tR\athrough\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x1a\n" +
-	"\borphaned\x18\x05 \x01(\bR\borphaned\"\xfb\x02\n" +
+	"\borphaned\x18\x05 \x01(\bR\borphaned\x12\x14\n" +
+	"\x05rules\x18\x06 \x03(\tR\x05rules\x12\x14\n" +
+	"\x05group\x18\a \x01(\tR\x05group\"\x93\x03\n" +
 	"\x11ReplayUsesRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1d\n" +
@@ -31187,8 +32500,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05class\x18\x05 \x01(\v2%.conclave.vault.v1.UpdateClassRequestH\x00R\x05class\x12D\n" +
 	"\tkey_class\x18\x06 \x01(\v2%.conclave.vault.v1.SetKeyClassRequestH\x00R\bkeyClass\x12\x18\n" +
 	"\aversion\x18\a \x01(\rR\aversion\x12\x18\n" +
-	"\asummary\x18\b \x01(\bR\asummaryB\b\n" +
-	"\x06change\"\xf2\x02\n" +
+	"\asummary\x18\b \x01(\bR\asummary\x12\x16\n" +
+	"\x06prefix\x18\t \x01(\tR\x06prefixB\b\n" +
+	"\x06change\"\xee\x03\n" +
 	"\x0fReplayUsesReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.UseSumR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -31200,7 +32514,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"unanswered\x18\x06 \x03(\v2!.conclave.vault.v1.UnansweredNodeR\n" +
 	"unanswered\x12\x18\n" +
 	"\aversion\x18\a \x01(\rR\aversion\x12?\n" +
-	"\rcounted_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\fcountedSince\"v\n" +
+	"\rcounted_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\fcountedSince\x120\n" +
+	"\x04gaps\x18\t \x03(\v2\x1c.conclave.vault.v1.RecordGapR\x04gaps\x12%\n" +
+	"\x0eunknown_grants\x18\n" +
+	" \x03(\tR\runknownGrants\x12!\n" +
+	"\ffrom_summary\x18\v \x01(\bR\vfromSummary\"v\n" +
 	"\x16AnalyseIncidentRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
@@ -31919,7 +33237,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"allowances\x18\x03 \x03(\v2\x1c.conclave.vault.v1.AllowanceR\n" +
 	"allowances\x127\n" +
 	"\barchived\x18\x04 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\barchived\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\"\xef\x05\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\"\x90\x06\n" +
 	"\x11SignedTransaction\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x12\n" +
@@ -31946,7 +33264,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"delegation\x129\n" +
 	"\n" +
 	"expires_at\x18x \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1c\n" +
-	"\tblockhash\x18y \x01(\tR\tblockhash\"n\n" +
+	"\tblockhash\x18y \x01(\tR\tblockhash\x12\x1f\n" +
+	"\n" +
+	"references\x18\x82\x01 \x03(\tR\n" +
+	"references\"n\n" +
 	"\n" +
 	"WalletCoin\x12\x1a\n" +
 	"\boutpoint\x18\x01 \x01(\tR\boutpoint\x12\x18\n" +
@@ -31971,9 +33292,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\aexpired\x18\t \x01(\bR\aexpired\x12\x14\n" +
 	"\x05swept\x18\n" +
-	" \x01(\bR\x05swept\"\xac\x03\n" +
+	" \x01(\bR\x05swept\"\x87\x04\n" +
 	"\x06Issuer\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\astopped\x18Z \x01(\tR\astopped\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x10\n" +
 	"\x03url\x18\x03 \x01(\tR\x03url\x12H\n" +
 	"\fcertificates\x18\x04 \x03(\v2$.conclave.vault.v1.IssuerCertificateR\fcertificates\x129\n" +
@@ -31984,7 +33306,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0etrusting_rules\x18\t \x03(\tR\rtrustingRules\x12-\n" +
 	"\x12trusting_providers\x18\n" +
 	" \x03(\tR\x11trustingProviders\x12\x1a\n" +
-	"\bimported\x18A \x01(\bR\bimported\"\xec\x02\n" +
+	"\bimported\x18A \x01(\bR\bimported\x12?\n" +
+	"\n" +
+	"auto_renew\x18F \x01(\v2 .conclave.vault.v1.IssuerRenewalR\tautoRenew\"\x92\x02\n" +
+	"\rIssuerRenewal\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x16\n" +
+	"\x06parent\x18\x02 \x01(\tR\x06parent\x12-\n" +
+	"\x04life\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04life\x125\n" +
+	"\bgiven_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\agivenAt\x123\n" +
+	"\anext_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\x12\x1c\n" +
+	"\tsuccessor\x18\x06 \x01(\rR\tsuccessor\x12\x1a\n" +
+	"\bobstacle\x18\a \x01(\tR\bobstacle\"\xec\x02\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -32038,23 +33370,29 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10ListIssuersReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.IssuerR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xca\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xe9\x01\n" +
 	"\x12CheckIssuerRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issues\x18\x02 \x01(\tR\x06issues\x12\x14\n" +
 	"\x05class\x18\x03 \x01(\tR\x05class\x12\x10\n" +
 	"\x03url\x18\x04 \x01(\tR\x03url\x12J\n" +
 	"\vcertificate\x18\x05 \x01(\v2(.conclave.vault.v1.IssueAuthorityRequestR\vcertificate\x12\x14\n" +
-	"\x05chain\x18\x06 \x01(\tR\x05chain\"(\n" +
+	"\x05chain\x18\x06 \x01(\tR\x05chain\x12\x1d\n" +
+	"\n" +
+	"auto_renew\x18\a \x01(\bR\tautoRenew\"(\n" +
 	"\x10CheckIssuerReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"z\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xeb\x01\n" +
 	"\x10SetIssuerRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x15\n" +
 	"\x03url\x18\x03 \x01(\tH\x00R\x03url\x88\x01\x01\x12\x14\n" +
-	"\x05chain\x18\x04 \x01(\tR\x05chainB\x06\n" +
-	"\x04_url\"\x80\x01\n" +
+	"\x05chain\x18\x04 \x01(\tR\x05chain\x12\"\n" +
+	"\n" +
+	"auto_renew\x18\x05 \x01(\bH\x01R\tautoRenew\x88\x01\x01\x12<\n" +
+	"\frenewal_life\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vrenewalLifeB\x06\n" +
+	"\x04_urlB\r\n" +
+	"\v_auto_renew\"\x80\x01\n" +
 	"\x12SetTemplateRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -32326,20 +33664,28 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1a\n" +
 	"\bceremony\x18\x02 \x01(\tR\bceremony\x12\x1c\n" +
 	"\tcustodian\x18\x03 \x01(\tR\tcustodian\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature\"\x9f\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"\xe1\x01\n" +
 	"\x17StartAppointmentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03csr\x18\x03 \x01(\fR\x03csr\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x12\n" +
-	"\x04sole\x18\x05 \x01(\bR\x04sole\"\x8f\x01\n" +
+	"\x04sole\x18\x05 \x01(\bR\x04sole\x12@\n" +
+	"\tapprovers\x18\x06 \x03(\v2\".conclave.vault.v1.ApproverRequestR\tapprovers\"K\n" +
+	"\x0fApproverRequest\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03csr\x18\x03 \x01(\fR\x03csr\"i\n" +
+	"\rReappointment\x126\n" +
+	"\x06record\x18\x01 \x01(\v2\x1e.conclave.vault.v1.CertificateR\x06record\x12 \n" +
+	"\vcertificate\x18\x02 \x01(\fR\vcertificate\"\x8f\x01\n" +
 	"\x16SignAppointmentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1a\n" +
 	"\bceremony\x18\x02 \x01(\tR\bceremony\x12\x1c\n" +
 	"\tcustodian\x18\x03 \x01(\tR\tcustodian\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature\"\xd5\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"\x95\x02\n" +
 	"\vAppointment\x126\n" +
 	"\x06record\x18\x01 \x01(\v2\x1e.conclave.vault.v1.CertificateR\x06record\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\fR\vcertificate\x12\x14\n" +
@@ -32347,7 +33693,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"signatures\x18\x04 \x03(\v2\".conclave.vault.v1.RosterSignatureR\n" +
 	"signatures\x12\x12\n" +
-	"\x04sole\x18\x05 \x01(\bR\x04sole\">\n" +
+	"\x04sole\x18\x05 \x01(\bR\x04sole\x12>\n" +
+	"\tapprovers\x18\x06 \x03(\v2 .conclave.vault.v1.ReappointmentR\tapprovers\">\n" +
 	"\x12GetCeremonyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\apurpose\x18\x02 \x01(\tR\apurpose\"1\n" +
@@ -32484,7 +33831,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06drills\x18\x05 \x03(\v2!.conclave.vault.v1.CustodianDrillR\x06drills\x125\n" +
 	"\bdealt_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\adealtAt\x12!\n" +
 	"\fpost_quantum\x18\a \x01(\bR\vpostQuantum\x12H\n" +
-	"\x12post_quantum_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x10postQuantumSince*\xf3\x01\n" +
+	"\x12post_quantum_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x10postQuantumSince*\x8a\x02\n" +
 	"\tKeyAction\x12\x1a\n" +
 	"\x16KEY_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KEY_ACTION_SUSPEND\x10\x01\x12\x15\n" +
@@ -32494,13 +33841,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x11KEY_ACTION_REVOKE\x10\x05\x12\x16\n" +
 	"\x12KEY_ACTION_DESTROY\x10\x06\x12\x1d\n" +
 	"\x19KEY_ACTION_CANCEL_DESTROY\x10\a\x12\x17\n" +
-	"\x13KEY_ACTION_ACTIVATE\x10\b*q\n" +
+	"\x13KEY_ACTION_ACTIVATE\x10\b\x12\x15\n" +
+	"\x11KEY_ACTION_REOPEN\x10\t*q\n" +
 	"\n" +
 	"NodeAction\x12\x1b\n" +
 	"\x17NODE_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_ACTION_DRAIN\x10\x01\x12\x17\n" +
 	"\x13NODE_ACTION_UNDRAIN\x10\x02\x12\x16\n" +
-	"\x12NODE_ACTION_REMOVE\x10\x032\xdb\x14\n" +
+	"\x12NODE_ACTION_REMOVE\x10\x032\x8b\x17\n" +
 	"\x04Keys\x12f\n" +
 	"\tCreateKey\x12#.conclave.vault.v1.CreateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/api/v1/keys\x12g\n" +
 	"\x06GetKey\x12 .conclave.vault.v1.GetKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/keys/{name=**}\x12w\n" +
@@ -32509,10 +33857,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bListKeys\x12\".conclave.vault.v1.ListKeysRequest\x1a .conclave.vault.v1.ListKeysReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\f/api/v1/keys\x12x\n" +
 	"\n" +
 	"KeyHistory\x12$.conclave.vault.v1.KeyHistoryRequest\x1a\x1c.conclave.vault.v1.EventList\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/keys/{name=**}:history\x12w\n" +
-	"\tRotateKey\x12#.conclave.vault.v1.RotateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/keys/{name=**}:rotate\x12\x89\x03\n" +
-	"\tChangeKey\x12#.conclave.vault.v1.ChangeKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\xb9\x02\x82\xd3\xe4\x93\x02\xb2\x02:\x01*Z\":\x01*\"\x1d/api/v1/keys/{name=**}:resumeZ&:\x01*\"!/api/v1/keys/{name=**}:deactivateZ&:\x01*\"!/api/v1/keys/{name=**}:compromiseZ\":\x01*\"\x1d/api/v1/keys/{name=**}:revokeZ#:\x01*\"\x1e/api/v1/keys/{name=**}:destroyZ*:\x01*\"%/api/v1/keys/{name=**}:cancel-destroyZ$:\x01*\"\x1f/api/v1/keys/{name=**}:activate\"\x1e/api/v1/keys/{name=**}:suspend\x12\x86\x01\n" +
+	"\tRotateKey\x12#.conclave.vault.v1.RotateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/api/v1/keys/{name=**}:rotate\x12\xad\x03\n" +
+	"\tChangeKey\x12#.conclave.vault.v1.ChangeKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\xdd\x02\x82\xd3\xe4\x93\x02\xd6\x02:\x01*Z\":\x01*\"\x1d/api/v1/keys/{name=**}:resumeZ&:\x01*\"!/api/v1/keys/{name=**}:deactivateZ&:\x01*\"!/api/v1/keys/{name=**}:compromiseZ\":\x01*\"\x1d/api/v1/keys/{name=**}:revokeZ#:\x01*\"\x1e/api/v1/keys/{name=**}:destroyZ*:\x01*\"%/api/v1/keys/{name=**}:cancel-destroyZ$:\x01*\"\x1f/api/v1/keys/{name=**}:activateZ\":\x01*\"\x1d/api/v1/keys/{name=**}:reopen\"\x1e/api/v1/keys/{name=**}:suspend\x12\x86\x01\n" +
 	"\x0eCheckKeyChange\x12#.conclave.vault.v1.ChangeKeyRequest\x1a&.conclave.vault.v1.CheckKeyChangeReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/keys/{name=**}:check\x12\x83\x01\n" +
-	"\x0eListDependants\x12(.conclave.vault.v1.ListDependantsRequest\x1a&.conclave.vault.v1.ListDependantsReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/keys:dependants\x12\x80\x01\n" +
+	"\x0eListDependants\x12(.conclave.vault.v1.ListDependantsRequest\x1a&.conclave.vault.v1.ListDependantsReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/keys:dependants\x12y\n" +
+	"\aSignOff\x12!.conclave.vault.v1.SignOffRequest\x1a\x1f.conclave.vault.v1.SignOffReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/keys/{name=**}:sign-off\x12\x8e\x01\n" +
+	"\x0fWithdrawSignOff\x12).conclave.vault.v1.WithdrawSignOffRequest\x1a\x1b.conclave.vault.v1.KeyReply\"3\x82\xd3\xe4\x93\x02-:\x01*\"(/api/v1/keys/{name=**}:withdraw-sign-off\x12\x80\x01\n" +
 	"\fGetPublicKey\x12&.conclave.vault.v1.GetPublicKeyRequest\x1a!.conclave.vault.v1.PublicKeyReply\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/keys/{name=**}:public\x12v\n" +
 	"\tSetBudget\x12#.conclave.vault.v1.SetBudgetRequest\x1a\x1b.conclave.vault.v1.KeyReply\"'\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/api/v1/keys/{name=**}:limit\x12t\n" +
 	"\vReleaseKeys\x12%.conclave.vault.v1.ReleaseKeysRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x1f\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/api/v1/keys:release\x12p\n" +
@@ -32562,9 +33912,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fRenameObject\x12&.conclave.vault.v1.RenameObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:rename\x12\x82\x01\n" +
 	"\fImportObject\x12&.conclave.vault.v1.ImportObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:import\x12\x8e\x01\n" +
 	"\x0fGetObjectFolder\x12).conclave.vault.v1.GetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"*\x82\xd3\xe4\x93\x02$\x12\"/api/v1/object-folders/{folder=**}\x12\x91\x01\n" +
-	"\x0fSetObjectFolder\x12).conclave.vault.v1.SetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/object-folders/{folder=**}2\xe2\x15\n" +
+	"\x0fSetObjectFolder\x12).conclave.vault.v1.SetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/object-folders/{folder=**}2\xda\x16\n" +
 	"\aCluster\x12b\n" +
-	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12\x84\x01\n" +
+	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12v\n" +
+	"\fListCalendar\x12&.conclave.vault.v1.ListCalendarRequest\x1a$.conclave.vault.v1.ListCalendarReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/calendar\x12\x84\x01\n" +
 	"\x10AcknowledgeAlert\x12*.conclave.vault.v1.AcknowledgeAlertRequest\x1a\x1d.conclave.vault.v1.OrderReply\"%\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/api/v1/alerts:acknowledge\x12j\n" +
 	"\tListNodes\x12#.conclave.vault.v1.ListNodesRequest\x1a!.conclave.vault.v1.ListNodesReply\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/nodes\x12\x8c\x01\n" +
 	"\x0fCreateJoinToken\x12).conclave.vault.v1.CreateJoinTokenRequest\x1a'.conclave.vault.v1.CreateJoinTokenReply\"%\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/api/v1/nodes/{node}:token\x12\x89\x01\n" +
@@ -32715,7 +34066,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 374)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 386)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -32760,380 +34111,392 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*SetKeyClassRequest)(nil),          // 40: conclave.vault.v1.SetKeyClassRequest
 	(*Link)(nil),                        // 41: conclave.vault.v1.Link
 	(*ChangeKeyRequest)(nil),            // 42: conclave.vault.v1.ChangeKeyRequest
-	(*CheckKeyChangeReply)(nil),         // 43: conclave.vault.v1.CheckKeyChangeReply
-	(*ListDependantsRequest)(nil),       // 44: conclave.vault.v1.ListDependantsRequest
-	(*ListDependantsReply)(nil),         // 45: conclave.vault.v1.ListDependantsReply
-	(*VersionDependants)(nil),           // 46: conclave.vault.v1.VersionDependants
-	(*VersionRemainder)(nil),            // 47: conclave.vault.v1.VersionRemainder
-	(*VersionCaller)(nil),               // 48: conclave.vault.v1.VersionCaller
-	(*RecordGap)(nil),                   // 49: conclave.vault.v1.RecordGap
-	(*VersionEnd)(nil),                  // 50: conclave.vault.v1.VersionEnd
-	(*ResolveKeyRequest)(nil),           // 51: conclave.vault.v1.ResolveKeyRequest
-	(*ResolveKeyReply)(nil),             // 52: conclave.vault.v1.ResolveKeyReply
-	(*KeyReply)(nil),                    // 53: conclave.vault.v1.KeyReply
-	(*StillAdmitted)(nil),               // 54: conclave.vault.v1.StillAdmitted
-	(*Key)(nil),                         // 55: conclave.vault.v1.Key
-	(*SkippedControl)(nil),              // 56: conclave.vault.v1.SkippedControl
-	(*KeyVersion)(nil),                  // 57: conclave.vault.v1.KeyVersion
-	(*UseLimit)(nil),                    // 58: conclave.vault.v1.UseLimit
-	(*KeyBudget)(nil),                   // 59: conclave.vault.v1.KeyBudget
-	(*Reserve)(nil),                     // 60: conclave.vault.v1.Reserve
-	(*SetBudgetRequest)(nil),            // 61: conclave.vault.v1.SetBudgetRequest
-	(*ReleaseKeysRequest)(nil),          // 62: conclave.vault.v1.ReleaseKeysRequest
-	(*OrderReply)(nil),                  // 63: conclave.vault.v1.OrderReply
-	(*Destruction)(nil),                 // 64: conclave.vault.v1.Destruction
-	(*Receipt)(nil),                     // 65: conclave.vault.v1.Receipt
-	(*Class)(nil),                       // 66: conclave.vault.v1.Class
-	(*Budget)(nil),                      // 67: conclave.vault.v1.Budget
-	(*Approval)(nil),                    // 68: conclave.vault.v1.Approval
-	(*CreateClassRequest)(nil),          // 69: conclave.vault.v1.CreateClassRequest
-	(*GetClassRequest)(nil),             // 70: conclave.vault.v1.GetClassRequest
-	(*ClassReply)(nil),                  // 71: conclave.vault.v1.ClassReply
-	(*ListClassesRequest)(nil),          // 72: conclave.vault.v1.ListClassesRequest
-	(*ListClassesReply)(nil),            // 73: conclave.vault.v1.ListClassesReply
-	(*UpdateClassRequest)(nil),          // 74: conclave.vault.v1.UpdateClassRequest
-	(*DeleteClassRequest)(nil),          // 75: conclave.vault.v1.DeleteClassRequest
-	(*CheckClassRequest)(nil),           // 76: conclave.vault.v1.CheckClassRequest
-	(*CheckClassReply)(nil),             // 77: conclave.vault.v1.CheckClassReply
-	(*ClassEffect)(nil),                 // 78: conclave.vault.v1.ClassEffect
-	(*Barrier)(nil),                     // 79: conclave.vault.v1.Barrier
-	(*Grace)(nil),                       // 80: conclave.vault.v1.Grace
-	(*GetPublicKeyRequest)(nil),         // 81: conclave.vault.v1.GetPublicKeyRequest
-	(*PublicKeyReply)(nil),              // 82: conclave.vault.v1.PublicKeyReply
-	(*BatchRequest)(nil),                // 83: conclave.vault.v1.BatchRequest
-	(*BatchReply)(nil),                  // 84: conclave.vault.v1.BatchReply
-	(*Item)(nil),                        // 85: conclave.vault.v1.Item
-	(*ItemReply)(nil),                   // 86: conclave.vault.v1.ItemReply
-	(*ItemError)(nil),                   // 87: conclave.vault.v1.ItemError
-	(*SignRequest)(nil),                 // 88: conclave.vault.v1.SignRequest
-	(*SignReply)(nil),                   // 89: conclave.vault.v1.SignReply
-	(*VerifyRequest)(nil),               // 90: conclave.vault.v1.VerifyRequest
-	(*VerifyReply)(nil),                 // 91: conclave.vault.v1.VerifyReply
-	(*MacRequest)(nil),                  // 92: conclave.vault.v1.MacRequest
-	(*MacReply)(nil),                    // 93: conclave.vault.v1.MacReply
-	(*VerifyMacRequest)(nil),            // 94: conclave.vault.v1.VerifyMacRequest
-	(*Bare)(nil),                        // 95: conclave.vault.v1.Bare
-	(*EncryptRequest)(nil),              // 96: conclave.vault.v1.EncryptRequest
-	(*EncryptReply)(nil),                // 97: conclave.vault.v1.EncryptReply
-	(*DecryptRequest)(nil),              // 98: conclave.vault.v1.DecryptRequest
-	(*DecryptReply)(nil),                // 99: conclave.vault.v1.DecryptReply
-	(*RewrapRequest)(nil),               // 100: conclave.vault.v1.RewrapRequest
-	(*RewrapReply)(nil),                 // 101: conclave.vault.v1.RewrapReply
-	(*GenerateDataKeyRequest)(nil),      // 102: conclave.vault.v1.GenerateDataKeyRequest
-	(*GenerateDataKeyReply)(nil),        // 103: conclave.vault.v1.GenerateDataKeyReply
-	(*GetTangAdvertisementRequest)(nil), // 104: conclave.vault.v1.GetTangAdvertisementRequest
-	(*RecoverTangRequest)(nil),          // 105: conclave.vault.v1.RecoverTangRequest
-	(*TangReply)(nil),                   // 106: conclave.vault.v1.TangReply
-	(*AgreeRequest)(nil),                // 107: conclave.vault.v1.AgreeRequest
-	(*AgreeReply)(nil),                  // 108: conclave.vault.v1.AgreeReply
-	(*EncapsulateRequest)(nil),          // 109: conclave.vault.v1.EncapsulateRequest
-	(*EncapsulateReply)(nil),            // 110: conclave.vault.v1.EncapsulateReply
-	(*DecapsulateRequest)(nil),          // 111: conclave.vault.v1.DecapsulateRequest
-	(*DecapsulateReply)(nil),            // 112: conclave.vault.v1.DecapsulateReply
-	(*StatusRequest)(nil),               // 113: conclave.vault.v1.StatusRequest
-	(*StatusReply)(nil),                 // 114: conclave.vault.v1.StatusReply
-	(*Alert)(nil),                       // 115: conclave.vault.v1.Alert
-	(*AlertEvent)(nil),                  // 116: conclave.vault.v1.AlertEvent
-	(*AcknowledgeAlertRequest)(nil),     // 117: conclave.vault.v1.AcknowledgeAlertRequest
-	(*NodeStatus)(nil),                  // 118: conclave.vault.v1.NodeStatus
-	(*NodeFitness)(nil),                 // 119: conclave.vault.v1.NodeFitness
-	(*NodeLink)(nil),                    // 120: conclave.vault.v1.NodeLink
-	(*BackupStatus)(nil),                // 121: conclave.vault.v1.BackupStatus
-	(*RaiseFeatureLevelRequest)(nil),    // 122: conclave.vault.v1.RaiseFeatureLevelRequest
-	(*RaiseFeatureLevelReply)(nil),      // 123: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 124: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 125: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 126: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 127: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 128: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 129: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 130: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 131: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 132: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 133: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 134: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 135: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 136: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 137: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 138: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 139: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 140: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 141: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 142: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 143: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 144: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 145: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 146: conclave.vault.v1.ListTokensReply
-	(*Token)(nil),                       // 147: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 148: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 149: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 150: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 151: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 152: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 153: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 154: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 155: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 156: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 157: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 158: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 159: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 160: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 161: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 162: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 163: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 164: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 165: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 166: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 167: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 168: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 169: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 170: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 171: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 172: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 173: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 174: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 175: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 176: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 177: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 178: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 179: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 180: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 181: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 182: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 183: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 184: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 185: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 186: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 187: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 188: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 189: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 190: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 191: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 192: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 193: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 194: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 195: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 196: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 197: conclave.vault.v1.Consent
-	(*PasskeyAssertion)(nil),            // 198: conclave.vault.v1.PasskeyAssertion
-	(*Passkey)(nil),                     // 199: conclave.vault.v1.Passkey
-	(*ListPasskeysRequest)(nil),         // 200: conclave.vault.v1.ListPasskeysRequest
-	(*ListPasskeysReply)(nil),           // 201: conclave.vault.v1.ListPasskeysReply
-	(*AddPasskeyRequest)(nil),           // 202: conclave.vault.v1.AddPasskeyRequest
-	(*RevokePasskeysRequest)(nil),       // 203: conclave.vault.v1.RevokePasskeysRequest
-	(*SetPasskeyAddressRequest)(nil),    // 204: conclave.vault.v1.SetPasskeyAddressRequest
-	(*DecideRequestRequest)(nil),        // 205: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 206: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 207: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 208: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 209: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 210: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 211: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 212: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 213: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 214: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 215: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 216: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 217: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 218: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 219: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 220: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 221: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 222: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 223: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 224: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 225: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 226: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 227: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 228: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 229: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 230: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 231: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 232: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 233: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 234: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 235: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 236: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 237: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 238: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 239: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 240: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 241: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 242: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 243: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 244: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 245: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 246: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 247: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 248: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 249: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 250: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 251: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 252: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 253: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 254: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 255: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 256: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 257: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 258: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 259: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 260: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 261: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 262: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 263: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 264: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 265: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 266: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 267: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 268: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 269: conclave.vault.v1.ReleaseWalletRequest
-	(*ChangeAddressListRequest)(nil),    // 270: conclave.vault.v1.ChangeAddressListRequest
-	(*GetAddressListsRequest)(nil),      // 271: conclave.vault.v1.GetAddressListsRequest
-	(*AddressListsReply)(nil),           // 272: conclave.vault.v1.AddressListsReply
-	(*AddressList)(nil),                 // 273: conclave.vault.v1.AddressList
-	(*SetWalletRescueRequest)(nil),      // 274: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 275: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 276: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 277: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 278: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 279: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 280: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 281: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 282: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 283: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 284: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 285: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 286: conclave.vault.v1.SignedTransaction
-	(*WalletCoin)(nil),                  // 287: conclave.vault.v1.WalletCoin
-	(*WalletPayment)(nil),               // 288: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 289: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 290: conclave.vault.v1.Issuer
-	(*IssuerCertificate)(nil),           // 291: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 292: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 293: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 294: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 295: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 296: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 297: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 298: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 299: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 300: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 301: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 302: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 303: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 304: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 305: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 306: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 307: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 308: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 309: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 310: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 311: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 312: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 313: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 314: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 315: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 316: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 317: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 318: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 319: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 320: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 321: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 322: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 323: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 324: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 325: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 326: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 327: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 328: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 329: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 330: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 331: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 332: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 333: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 334: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 335: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 336: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 337: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 338: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 339: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 340: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 341: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 342: conclave.vault.v1.StartAppointmentRequest
-	(*SignAppointmentRequest)(nil),      // 343: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 344: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 345: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 346: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 347: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 348: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 349: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 350: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 351: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 352: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 353: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 354: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 355: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 356: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 357: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 358: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 359: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 360: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 361: conclave.vault.v1.GetRostersReply
-	(*HybridKey)(nil),                   // 362: conclave.vault.v1.HybridKey
-	(*GetViewsRequest)(nil),             // 363: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 364: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 365: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 366: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 367: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 368: conclave.vault.v1.Master
-	nil,                                 // 369: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 370: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 371: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 372: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 373: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 374: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 375: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 376: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 377: google.protobuf.Duration
+	(*SignOffRequest)(nil),              // 43: conclave.vault.v1.SignOffRequest
+	(*SignOffReply)(nil),                // 44: conclave.vault.v1.SignOffReply
+	(*WithdrawSignOffRequest)(nil),      // 45: conclave.vault.v1.WithdrawSignOffRequest
+	(*VersionFinish)(nil),               // 46: conclave.vault.v1.VersionFinish
+	(*CheckKeyChangeReply)(nil),         // 47: conclave.vault.v1.CheckKeyChangeReply
+	(*ListDependantsRequest)(nil),       // 48: conclave.vault.v1.ListDependantsRequest
+	(*ListDependantsReply)(nil),         // 49: conclave.vault.v1.ListDependantsReply
+	(*VersionDependants)(nil),           // 50: conclave.vault.v1.VersionDependants
+	(*VersionRemainder)(nil),            // 51: conclave.vault.v1.VersionRemainder
+	(*VersionCaller)(nil),               // 52: conclave.vault.v1.VersionCaller
+	(*RecordGap)(nil),                   // 53: conclave.vault.v1.RecordGap
+	(*VersionEnd)(nil),                  // 54: conclave.vault.v1.VersionEnd
+	(*ResolveKeyRequest)(nil),           // 55: conclave.vault.v1.ResolveKeyRequest
+	(*ResolveKeyReply)(nil),             // 56: conclave.vault.v1.ResolveKeyReply
+	(*KeyReply)(nil),                    // 57: conclave.vault.v1.KeyReply
+	(*StillAdmitted)(nil),               // 58: conclave.vault.v1.StillAdmitted
+	(*Key)(nil),                         // 59: conclave.vault.v1.Key
+	(*KeyStep)(nil),                     // 60: conclave.vault.v1.KeyStep
+	(*SkippedControl)(nil),              // 61: conclave.vault.v1.SkippedControl
+	(*KeyVersion)(nil),                  // 62: conclave.vault.v1.KeyVersion
+	(*UseLimit)(nil),                    // 63: conclave.vault.v1.UseLimit
+	(*KeyBudget)(nil),                   // 64: conclave.vault.v1.KeyBudget
+	(*Reserve)(nil),                     // 65: conclave.vault.v1.Reserve
+	(*SetBudgetRequest)(nil),            // 66: conclave.vault.v1.SetBudgetRequest
+	(*ReleaseKeysRequest)(nil),          // 67: conclave.vault.v1.ReleaseKeysRequest
+	(*OrderReply)(nil),                  // 68: conclave.vault.v1.OrderReply
+	(*Destruction)(nil),                 // 69: conclave.vault.v1.Destruction
+	(*Receipt)(nil),                     // 70: conclave.vault.v1.Receipt
+	(*Class)(nil),                       // 71: conclave.vault.v1.Class
+	(*Budget)(nil),                      // 72: conclave.vault.v1.Budget
+	(*Approval)(nil),                    // 73: conclave.vault.v1.Approval
+	(*CreateClassRequest)(nil),          // 74: conclave.vault.v1.CreateClassRequest
+	(*GetClassRequest)(nil),             // 75: conclave.vault.v1.GetClassRequest
+	(*ClassReply)(nil),                  // 76: conclave.vault.v1.ClassReply
+	(*ListClassesRequest)(nil),          // 77: conclave.vault.v1.ListClassesRequest
+	(*ListClassesReply)(nil),            // 78: conclave.vault.v1.ListClassesReply
+	(*UpdateClassRequest)(nil),          // 79: conclave.vault.v1.UpdateClassRequest
+	(*DeleteClassRequest)(nil),          // 80: conclave.vault.v1.DeleteClassRequest
+	(*CheckClassRequest)(nil),           // 81: conclave.vault.v1.CheckClassRequest
+	(*CheckClassReply)(nil),             // 82: conclave.vault.v1.CheckClassReply
+	(*ClassEffect)(nil),                 // 83: conclave.vault.v1.ClassEffect
+	(*Barrier)(nil),                     // 84: conclave.vault.v1.Barrier
+	(*Grace)(nil),                       // 85: conclave.vault.v1.Grace
+	(*GetPublicKeyRequest)(nil),         // 86: conclave.vault.v1.GetPublicKeyRequest
+	(*PublicKeyReply)(nil),              // 87: conclave.vault.v1.PublicKeyReply
+	(*BatchRequest)(nil),                // 88: conclave.vault.v1.BatchRequest
+	(*BatchReply)(nil),                  // 89: conclave.vault.v1.BatchReply
+	(*Item)(nil),                        // 90: conclave.vault.v1.Item
+	(*ItemReply)(nil),                   // 91: conclave.vault.v1.ItemReply
+	(*ItemError)(nil),                   // 92: conclave.vault.v1.ItemError
+	(*SignRequest)(nil),                 // 93: conclave.vault.v1.SignRequest
+	(*SignReply)(nil),                   // 94: conclave.vault.v1.SignReply
+	(*VerifyRequest)(nil),               // 95: conclave.vault.v1.VerifyRequest
+	(*VerifyReply)(nil),                 // 96: conclave.vault.v1.VerifyReply
+	(*MacRequest)(nil),                  // 97: conclave.vault.v1.MacRequest
+	(*MacReply)(nil),                    // 98: conclave.vault.v1.MacReply
+	(*VerifyMacRequest)(nil),            // 99: conclave.vault.v1.VerifyMacRequest
+	(*Bare)(nil),                        // 100: conclave.vault.v1.Bare
+	(*EncryptRequest)(nil),              // 101: conclave.vault.v1.EncryptRequest
+	(*EncryptReply)(nil),                // 102: conclave.vault.v1.EncryptReply
+	(*DecryptRequest)(nil),              // 103: conclave.vault.v1.DecryptRequest
+	(*DecryptReply)(nil),                // 104: conclave.vault.v1.DecryptReply
+	(*RewrapRequest)(nil),               // 105: conclave.vault.v1.RewrapRequest
+	(*RewrapReply)(nil),                 // 106: conclave.vault.v1.RewrapReply
+	(*GenerateDataKeyRequest)(nil),      // 107: conclave.vault.v1.GenerateDataKeyRequest
+	(*GenerateDataKeyReply)(nil),        // 108: conclave.vault.v1.GenerateDataKeyReply
+	(*GetTangAdvertisementRequest)(nil), // 109: conclave.vault.v1.GetTangAdvertisementRequest
+	(*RecoverTangRequest)(nil),          // 110: conclave.vault.v1.RecoverTangRequest
+	(*TangReply)(nil),                   // 111: conclave.vault.v1.TangReply
+	(*AgreeRequest)(nil),                // 112: conclave.vault.v1.AgreeRequest
+	(*AgreeReply)(nil),                  // 113: conclave.vault.v1.AgreeReply
+	(*EncapsulateRequest)(nil),          // 114: conclave.vault.v1.EncapsulateRequest
+	(*EncapsulateReply)(nil),            // 115: conclave.vault.v1.EncapsulateReply
+	(*DecapsulateRequest)(nil),          // 116: conclave.vault.v1.DecapsulateRequest
+	(*DecapsulateReply)(nil),            // 117: conclave.vault.v1.DecapsulateReply
+	(*StatusRequest)(nil),               // 118: conclave.vault.v1.StatusRequest
+	(*StatusReply)(nil),                 // 119: conclave.vault.v1.StatusReply
+	(*ListCalendarRequest)(nil),         // 120: conclave.vault.v1.ListCalendarRequest
+	(*ListCalendarReply)(nil),           // 121: conclave.vault.v1.ListCalendarReply
+	(*CalendarEntry)(nil),               // 122: conclave.vault.v1.CalendarEntry
+	(*Alert)(nil),                       // 123: conclave.vault.v1.Alert
+	(*AlertEvent)(nil),                  // 124: conclave.vault.v1.AlertEvent
+	(*AcknowledgeAlertRequest)(nil),     // 125: conclave.vault.v1.AcknowledgeAlertRequest
+	(*NodeStatus)(nil),                  // 126: conclave.vault.v1.NodeStatus
+	(*HostCheck)(nil),                   // 127: conclave.vault.v1.HostCheck
+	(*NodeFitness)(nil),                 // 128: conclave.vault.v1.NodeFitness
+	(*NodeLink)(nil),                    // 129: conclave.vault.v1.NodeLink
+	(*BackupStatus)(nil),                // 130: conclave.vault.v1.BackupStatus
+	(*RaiseFeatureLevelRequest)(nil),    // 131: conclave.vault.v1.RaiseFeatureLevelRequest
+	(*RaiseFeatureLevelReply)(nil),      // 132: conclave.vault.v1.RaiseFeatureLevelReply
+	(*ConfirmClockRequest)(nil),         // 133: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 134: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 135: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 136: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 137: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 138: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 139: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 140: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 141: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 142: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 143: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 144: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 145: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 146: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 147: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 148: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 149: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 150: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 151: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 152: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 153: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 154: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 155: conclave.vault.v1.ListTokensReply
+	(*Token)(nil),                       // 156: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 157: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 158: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 159: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 160: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 161: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 162: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 163: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 164: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 165: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 166: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 167: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 168: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 169: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 170: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 171: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 172: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 173: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 174: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 175: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 176: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 177: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 178: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 179: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 180: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 181: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 182: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 183: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 184: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 185: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 186: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 187: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 188: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 189: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 190: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 191: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 192: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 193: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 194: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 195: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 196: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 197: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 198: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 199: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 200: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 201: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 202: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 203: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 204: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 205: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 206: conclave.vault.v1.Consent
+	(*PasskeyAssertion)(nil),            // 207: conclave.vault.v1.PasskeyAssertion
+	(*Passkey)(nil),                     // 208: conclave.vault.v1.Passkey
+	(*ListPasskeysRequest)(nil),         // 209: conclave.vault.v1.ListPasskeysRequest
+	(*ListPasskeysReply)(nil),           // 210: conclave.vault.v1.ListPasskeysReply
+	(*AddPasskeyRequest)(nil),           // 211: conclave.vault.v1.AddPasskeyRequest
+	(*RevokePasskeysRequest)(nil),       // 212: conclave.vault.v1.RevokePasskeysRequest
+	(*SetPasskeyAddressRequest)(nil),    // 213: conclave.vault.v1.SetPasskeyAddressRequest
+	(*DecideRequestRequest)(nil),        // 214: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 215: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 216: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 217: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 218: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 219: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 220: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 221: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 222: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 223: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 224: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 225: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 226: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 227: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 228: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 229: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 230: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 231: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 232: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 233: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 234: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 235: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 236: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 237: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 238: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 239: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 240: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 241: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 242: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 243: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 244: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 245: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 246: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 247: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 248: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 249: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 250: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 251: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 252: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 253: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 254: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 255: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 256: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 257: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 258: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 259: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 260: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 261: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 262: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 263: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 264: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 265: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 266: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 267: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 268: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 269: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 270: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 271: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 272: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 273: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 274: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 275: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 276: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 277: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 278: conclave.vault.v1.ReleaseWalletRequest
+	(*ChangeAddressListRequest)(nil),    // 279: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 280: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 281: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 282: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 283: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 284: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 285: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 286: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 287: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 288: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 289: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 290: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 291: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 292: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 293: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 294: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 295: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 296: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 297: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 298: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 299: conclave.vault.v1.Issuer
+	(*IssuerRenewal)(nil),               // 300: conclave.vault.v1.IssuerRenewal
+	(*IssuerCertificate)(nil),           // 301: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 302: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 303: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 304: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 305: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 306: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 307: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 308: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 309: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 310: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 311: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 312: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 313: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 314: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 315: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 316: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 317: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 318: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 319: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 320: conclave.vault.v1.IssuedReply
+	(*GetIssuedRequest)(nil),            // 321: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 322: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 323: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 324: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 325: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 326: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 327: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 328: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 329: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 330: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 331: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 332: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 333: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 334: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 335: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 336: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 337: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 338: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 339: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 340: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 341: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 342: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 343: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 344: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 345: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 346: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 347: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 348: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 349: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 350: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 351: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 352: conclave.vault.v1.StartAppointmentRequest
+	(*ApproverRequest)(nil),             // 353: conclave.vault.v1.ApproverRequest
+	(*Reappointment)(nil),               // 354: conclave.vault.v1.Reappointment
+	(*SignAppointmentRequest)(nil),      // 355: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 356: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 357: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 358: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 359: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 360: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 361: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 362: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 363: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 364: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 365: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 366: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 367: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 368: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 369: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 370: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 371: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 372: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 373: conclave.vault.v1.GetRostersReply
+	(*HybridKey)(nil),                   // 374: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 375: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 376: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 377: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 378: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 379: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 380: conclave.vault.v1.Master
+	nil,                                 // 381: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 382: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 383: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 384: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 385: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 386: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 387: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 388: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 389: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	376, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	388, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	377, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	376, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	389, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	388, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	376, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	377, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
-	55,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	376, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	389, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	59,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
+	388, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	376, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	376, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	376, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	376, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	388, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	388, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	388, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	388, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	376, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	55,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
+	388, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	59,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	376, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	376, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	388, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	388, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	376, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	388, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	376, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	376, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	377, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	377, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	388, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	388, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	389, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	389, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -33142,703 +34505,736 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	376, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	377, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	388, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	389, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	376, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	377, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
-	68,  // 51: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
-	55,  // 52: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	377, // 53: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
-	377, // 54: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
-	46,  // 55: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
-	48,  // 56: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
-	376, // 57: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
-	376, // 58: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
-	49,  // 59: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
-	376, // 60: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
-	9,   // 61: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
-	50,  // 62: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
-	48,  // 63: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
-	47,  // 64: conclave.vault.v1.VersionDependants.remainder:type_name -> conclave.vault.v1.VersionRemainder
-	376, // 65: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
-	376, // 66: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
-	376, // 67: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
-	376, // 68: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
-	376, // 69: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
-	369, // 70: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	55,  // 71: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
-	54,  // 72: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
-	2,   // 73: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	376, // 74: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
-	57,  // 75: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
-	79,  // 76: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
-	41,  // 77: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
-	59,  // 78: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	376, // 79: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	377, // 80: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	376, // 81: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
-	17,  // 82: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
-	9,   // 83: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
-	56,  // 84: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
-	376, // 85: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	376, // 86: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	376, // 87: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	376, // 88: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	376, // 89: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	376, // 90: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	376, // 91: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	376, // 92: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	376, // 93: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
-	64,  // 94: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	376, // 95: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	376, // 96: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	376, // 97: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	376, // 98: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
-	377, // 99: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
-	58,  // 100: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
-	60,  // 101: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	376, // 102: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	376, // 103: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
-	58,  // 104: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	376, // 105: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	376, // 106: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
-	65,  // 107: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	376, // 108: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	377, // 109: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	377, // 110: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	377, // 111: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
-	67,  // 112: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	377, // 113: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
-	68,  // 114: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	377, // 115: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	376, // 116: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	377, // 117: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	377, // 118: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	377, // 119: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
-	377, // 120: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
-	66,  // 121: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
-	66,  // 122: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
-	66,  // 123: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
-	66,  // 124: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
-	66,  // 125: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
-	78,  // 126: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
-	78,  // 127: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
-	80,  // 128: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	376, // 129: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
-	85,  // 130: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
-	86,  // 131: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
-	88,  // 132: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
-	90,  // 133: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
-	92,  // 134: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
-	94,  // 135: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
-	96,  // 136: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
-	98,  // 137: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
-	102, // 138: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
-	100, // 139: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
-	107, // 140: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
-	109, // 141: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
-	111, // 142: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
-	87,  // 143: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
-	89,  // 144: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
-	91,  // 145: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
-	93,  // 146: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
-	91,  // 147: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
-	97,  // 148: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
-	99,  // 149: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
-	103, // 150: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
-	101, // 151: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
-	108, // 152: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
-	110, // 153: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
-	112, // 154: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	370, // 155: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	371, // 156: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
-	95,  // 157: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	372, // 158: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
-	95,  // 159: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	373, // 160: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
-	95,  // 161: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	374, // 162: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	95,  // 163: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	118, // 164: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	376, // 165: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	376, // 166: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	325, // 167: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	329, // 168: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
-	80,  // 169: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
-	115, // 170: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	377, // 171: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	377, // 172: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	377, // 173: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	376, // 174: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
-	376, // 175: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	116, // 176: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	376, // 177: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	121, // 178: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	377, // 179: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	376, // 180: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	120, // 181: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	119, // 182: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
-	377, // 183: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
-	377, // 184: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	376, // 185: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	377, // 186: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	376, // 187: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	376, // 188: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	128, // 189: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	376, // 190: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	130, // 191: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	129, // 192: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	377, // 193: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	376, // 194: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	377, // 195: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	148, // 196: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	376, // 197: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	148, // 198: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	377, // 199: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	377, // 200: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	147, // 201: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	147, // 202: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	376, // 203: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	376, // 204: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	376, // 205: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	377, // 206: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	376, // 207: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	376, // 208: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	376, // 209: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	377, // 210: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	150, // 211: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	211, // 212: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	376, // 213: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	149, // 214: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	149, // 215: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 216: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 217: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	377, // 218: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	376, // 219: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	376, // 220: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	376, // 221: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	161, // 222: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	161, // 223: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	376, // 224: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	161, // 225: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	165, // 226: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	377, // 227: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	172, // 228: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	376, // 229: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	375, // 230: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	177, // 231: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	376, // 232: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	162, // 233: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	74,  // 234: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	40,  // 235: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	186, // 236: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	68,  // 237: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	239, // 238: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	376, // 239: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
-	376, // 240: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	182, // 241: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	186, // 242: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	239, // 243: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	177, // 244: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	376, // 245: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
-	185, // 246: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	376, // 247: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	68,  // 248: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	190, // 249: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	195, // 250: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	195, // 251: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	376, // 252: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	196, // 253: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	197, // 254: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	376, // 255: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	377, // 256: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
-	376, // 257: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	198, // 258: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	376, // 259: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	199, // 260: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	198, // 261: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	210, // 262: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	376, // 263: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 264: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	377, // 265: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	376, // 266: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	147, // 267: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	218, // 268: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	376, // 269: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	376, // 270: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	147, // 271: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	376, // 272: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	233, // 273: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	230, // 274: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	376, // 275: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	376, // 276: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	233, // 277: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	230, // 278: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	376, // 279: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	236, // 280: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	376, // 281: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	376, // 282: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	240, // 283: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	239, // 284: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	376, // 285: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	376, // 286: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	243, // 287: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	230, // 288: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	230, // 289: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	245, // 290: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	250, // 291: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	245, // 292: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	250, // 293: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	377, // 294: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	252, // 295: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	253, // 296: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	254, // 297: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	255, // 298: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	256, // 299: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	257, // 300: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	258, // 301: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	251, // 302: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	260, // 303: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	275, // 304: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	251, // 305: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 306: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	259, // 307: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	259, // 308: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	251, // 309: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	273, // 310: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	275, // 311: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	377, // 312: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	276, // 313: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	277, // 314: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	376, // 315: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	281, // 316: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	281, // 317: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	376, // 318: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	260, // 319: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	376, // 320: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	286, // 321: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	289, // 322: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	230, // 323: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	376, // 324: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	288, // 325: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	287, // 326: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	287, // 327: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	288, // 328: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	376, // 329: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
-	376, // 330: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	291, // 331: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	292, // 332: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	376, // 333: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	376, // 334: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 335: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	377, // 336: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	377, // 337: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	376, // 338: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	376, // 339: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	376, // 340: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	290, // 341: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	290, // 342: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	305, // 343: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	292, // 344: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 345: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 346: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	377, // 347: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	377, // 348: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	377, // 349: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	377, // 350: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	376, // 351: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	293, // 352: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	377, // 353: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	293, // 354: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	317, // 355: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	318, // 356: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	319, // 357: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	377, // 358: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	317, // 359: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	377, // 360: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	325, // 361: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	376, // 362: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	376, // 363: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	317, // 364: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	377, // 365: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	335, // 366: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	338, // 367: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	349, // 368: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	320, // 369: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	377, // 370: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	148, // 371: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	319, // 372: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	349, // 373: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	349, // 374: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	376, // 375: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	376, // 376: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	376, // 377: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	320, // 378: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	350, // 379: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	351, // 380: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	352, // 381: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	354, // 382: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	344, // 383: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	376, // 384: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	353, // 385: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	376, // 386: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	355, // 387: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	355, // 388: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	320, // 389: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	368, // 390: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	318, // 391: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	362, // 392: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	366, // 393: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	365, // 394: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	367, // 395: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	318, // 396: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	325, // 397: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	329, // 398: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	376, // 399: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	376, // 400: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 401: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 402: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	51,  // 403: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 404: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 405: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 406: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 407: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 408: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	44,  // 409: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
-	81,  // 410: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	61,  // 411: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	62,  // 412: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 413: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 414: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 415: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 416: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 417: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 418: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 419: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 420: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	69,  // 421: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	70,  // 422: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	72,  // 423: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	74,  // 424: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	75,  // 425: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	76,  // 426: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	88,  // 427: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	90,  // 428: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	92,  // 429: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	94,  // 430: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	96,  // 431: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	98,  // 432: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	102, // 433: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	100, // 434: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	107, // 435: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	104, // 436: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	105, // 437: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	109, // 438: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	111, // 439: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	83,  // 440: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	83,  // 441: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 442: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 443: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 444: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 445: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 446: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 447: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 448: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 449: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 450: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 451: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 452: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 453: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 454: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	113, // 455: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	117, // 456: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	126, // 457: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	131, // 458: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	133, // 459: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	138, // 460: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	139, // 461: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	141, // 462: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	142, // 463: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	143, // 464: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	145, // 465: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	151, // 466: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	152, // 467: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	153, // 468: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	154, // 469: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	135, // 470: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	136, // 471: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	160, // 472: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	156, // 473: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	122, // 474: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	158, // 475: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	124, // 476: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	162, // 477: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	163, // 478: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	163, // 479: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	167, // 480: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	168, // 481: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	169, // 482: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	170, // 483: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	173, // 484: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	175, // 485: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	178, // 486: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	180, // 487: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	183, // 488: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	187, // 489: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	188, // 490: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	191, // 491: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	193, // 492: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	205, // 493: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	206, // 494: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	200, // 495: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	202, // 496: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	203, // 497: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	204, // 498: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	207, // 499: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	207, // 500: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	208, // 501: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	212, // 502: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	220, // 503: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	214, // 504: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	221, // 505: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	216, // 506: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	223, // 507: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	219, // 508: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	225, // 509: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	227, // 510: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	294, // 511: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	296, // 512: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	300, // 513: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	298, // 514: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	301, // 515: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	302, // 516: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	303, // 517: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	305, // 518: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	306, // 519: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	307, // 520: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	308, // 521: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	311, // 522: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	312, // 523: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	314, // 524: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	315, // 525: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	261, // 526: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	263, // 527: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	264, // 528: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	266, // 529: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	268, // 530: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	270, // 531: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	271, // 532: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	269, // 533: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	274, // 534: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	278, // 535: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	280, // 536: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	280, // 537: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	284, // 538: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	231, // 539: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	234, // 540: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	241, // 541: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	244, // 542: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	246, // 543: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	248, // 544: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	228, // 545: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	237, // 546: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	356, // 547: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	358, // 548: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	330, // 549: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	331, // 550: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	332, // 551: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	333, // 552: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	334, // 553: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	336, // 554: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	339, // 555: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	340, // 556: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	341, // 557: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	342, // 558: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	343, // 559: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	321, // 560: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	322, // 561: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	323, // 562: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	328, // 563: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	345, // 564: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	346, // 565: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	326, // 566: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	360, // 567: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	363, // 568: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	53,  // 569: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	53,  // 570: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	52,  // 571: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 572: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	232, // 573: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	53,  // 574: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	53,  // 575: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	43,  // 576: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	45,  // 577: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
-	82,  // 578: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	53,  // 579: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	63,  // 580: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	53,  // 581: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	53,  // 582: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 583: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	53,  // 584: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 585: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 586: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 587: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	63,  // 588: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	71,  // 589: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	71,  // 590: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	73,  // 591: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	71,  // 592: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	63,  // 593: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	77,  // 594: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	89,  // 595: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	91,  // 596: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	93,  // 597: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	91,  // 598: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	97,  // 599: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	99,  // 600: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	103, // 601: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	101, // 602: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	108, // 603: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	106, // 604: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	106, // 605: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	110, // 606: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	112, // 607: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	84,  // 608: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	84,  // 609: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 610: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 611: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 612: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 613: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 614: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 615: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 616: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 617: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 618: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 619: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 620: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 621: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 622: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	114, // 623: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	63,  // 624: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	127, // 625: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	132, // 626: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	134, // 627: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	63,  // 628: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	140, // 629: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	144, // 630: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	144, // 631: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	144, // 632: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	146, // 633: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	63,  // 634: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	63,  // 635: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	63,  // 636: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	155, // 637: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	137, // 638: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	137, // 639: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	63,  // 640: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	157, // 641: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	123, // 642: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	159, // 643: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	125, // 644: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	164, // 645: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	164, // 646: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	166, // 647: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	63,  // 648: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	63,  // 649: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	63,  // 650: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	171, // 651: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	174, // 652: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	176, // 653: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	179, // 654: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	181, // 655: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	184, // 656: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	63,  // 657: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	189, // 658: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	192, // 659: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	194, // 660: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	194, // 661: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	194, // 662: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	201, // 663: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	63,  // 664: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	63,  // 665: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	63,  // 666: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	63,  // 667: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	63,  // 668: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	209, // 669: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	213, // 670: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	222, // 671: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	215, // 672: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	222, // 673: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	217, // 674: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	224, // 675: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	63,  // 676: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	226, // 677: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	63,  // 678: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	295, // 679: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	297, // 680: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	295, // 681: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	299, // 682: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	295, // 683: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	295, // 684: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	304, // 685: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	310, // 686: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	310, // 687: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	310, // 688: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	309, // 689: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	310, // 690: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	313, // 691: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	310, // 692: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	316, // 693: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	262, // 694: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	262, // 695: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	265, // 696: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	267, // 697: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	262, // 698: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	272, // 699: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	272, // 700: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	262, // 701: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	262, // 702: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	279, // 703: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	282, // 704: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	283, // 705: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	285, // 706: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	232, // 707: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	235, // 708: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	242, // 709: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	245, // 710: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	247, // 711: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	249, // 712: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	229, // 713: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	238, // 714: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	357, // 715: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	359, // 716: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	348, // 717: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 718: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 719: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 720: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 721: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	337, // 722: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	348, // 723: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 724: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 725: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 726: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 727: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 728: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	348, // 729: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	324, // 730: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	361, // 731: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	348, // 732: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	347, // 733: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	327, // 734: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	361, // 735: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	364, // 736: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	569, // [569:737] is the sub-list for method output_type
-	401, // [401:569] is the sub-list for method input_type
-	401, // [401:401] is the sub-list for extension type_name
-	401, // [401:401] is the sub-list for extension extendee
-	0,   // [0:401] is the sub-list for field type_name
+	388, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	389, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	59,  // 51: conclave.vault.v1.SignOffReply.key:type_name -> conclave.vault.v1.Key
+	73,  // 52: conclave.vault.v1.SignOffReply.needs:type_name -> conclave.vault.v1.Approval
+	388, // 53: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
+	388, // 54: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
+	388, // 55: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
+	73,  // 56: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
+	59,  // 57: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
+	389, // 58: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
+	389, // 59: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
+	50,  // 60: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
+	52,  // 61: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
+	388, // 62: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
+	388, // 63: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
+	53,  // 64: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
+	388, // 65: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
+	9,   // 66: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
+	54,  // 67: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
+	52,  // 68: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
+	51,  // 69: conclave.vault.v1.VersionDependants.remainder:type_name -> conclave.vault.v1.VersionRemainder
+	46,  // 70: conclave.vault.v1.VersionDependants.finish:type_name -> conclave.vault.v1.VersionFinish
+	388, // 71: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
+	388, // 72: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
+	388, // 73: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
+	388, // 74: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	388, // 75: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	388, // 76: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
+	381, // 77: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	59,  // 78: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
+	58,  // 79: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
+	2,   // 80: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
+	388, // 81: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	62,  // 82: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
+	84,  // 83: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
+	41,  // 84: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
+	64,  // 85: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
+	388, // 86: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	389, // 87: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	388, // 88: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	17,  // 89: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
+	9,   // 90: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
+	61,  // 91: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
+	60,  // 92: conclave.vault.v1.Key.steps:type_name -> conclave.vault.v1.KeyStep
+	388, // 93: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
+	388, // 94: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	388, // 95: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	388, // 96: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	388, // 97: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	388, // 98: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	388, // 99: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	388, // 100: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	388, // 101: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	388, // 102: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	69,  // 103: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
+	388, // 104: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	388, // 105: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	388, // 106: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	388, // 107: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	46,  // 108: conclave.vault.v1.KeyVersion.finish:type_name -> conclave.vault.v1.VersionFinish
+	389, // 109: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	63,  // 110: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
+	65,  // 111: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
+	388, // 112: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	388, // 113: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	63,  // 114: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
+	388, // 115: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	388, // 116: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	70,  // 117: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
+	388, // 118: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	389, // 119: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	389, // 120: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	389, // 121: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	72,  // 122: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
+	389, // 123: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	73,  // 124: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
+	389, // 125: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	388, // 126: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	389, // 127: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	389, // 128: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	389, // 129: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	389, // 130: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
+	389, // 131: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
+	389, // 132: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
+	389, // 133: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	71,  // 134: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
+	71,  // 135: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
+	71,  // 136: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
+	71,  // 137: conclave.vault.v1.UpdateClassRequest.class:type_name -> conclave.vault.v1.Class
+	71,  // 138: conclave.vault.v1.CheckClassRequest.class:type_name -> conclave.vault.v1.Class
+	83,  // 139: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
+	83,  // 140: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
+	85,  // 141: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
+	388, // 142: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	90,  // 143: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
+	91,  // 144: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
+	93,  // 145: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
+	95,  // 146: conclave.vault.v1.Item.verify:type_name -> conclave.vault.v1.VerifyRequest
+	97,  // 147: conclave.vault.v1.Item.mac:type_name -> conclave.vault.v1.MacRequest
+	99,  // 148: conclave.vault.v1.Item.verify_mac:type_name -> conclave.vault.v1.VerifyMacRequest
+	101, // 149: conclave.vault.v1.Item.encrypt:type_name -> conclave.vault.v1.EncryptRequest
+	103, // 150: conclave.vault.v1.Item.decrypt:type_name -> conclave.vault.v1.DecryptRequest
+	107, // 151: conclave.vault.v1.Item.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyRequest
+	105, // 152: conclave.vault.v1.Item.rewrap:type_name -> conclave.vault.v1.RewrapRequest
+	112, // 153: conclave.vault.v1.Item.agree:type_name -> conclave.vault.v1.AgreeRequest
+	114, // 154: conclave.vault.v1.Item.encapsulate:type_name -> conclave.vault.v1.EncapsulateRequest
+	116, // 155: conclave.vault.v1.Item.decapsulate:type_name -> conclave.vault.v1.DecapsulateRequest
+	92,  // 156: conclave.vault.v1.ItemReply.error:type_name -> conclave.vault.v1.ItemError
+	94,  // 157: conclave.vault.v1.ItemReply.sign:type_name -> conclave.vault.v1.SignReply
+	96,  // 158: conclave.vault.v1.ItemReply.verify:type_name -> conclave.vault.v1.VerifyReply
+	98,  // 159: conclave.vault.v1.ItemReply.mac:type_name -> conclave.vault.v1.MacReply
+	96,  // 160: conclave.vault.v1.ItemReply.verify_mac:type_name -> conclave.vault.v1.VerifyReply
+	102, // 161: conclave.vault.v1.ItemReply.encrypt:type_name -> conclave.vault.v1.EncryptReply
+	104, // 162: conclave.vault.v1.ItemReply.decrypt:type_name -> conclave.vault.v1.DecryptReply
+	108, // 163: conclave.vault.v1.ItemReply.generate_data_key:type_name -> conclave.vault.v1.GenerateDataKeyReply
+	106, // 164: conclave.vault.v1.ItemReply.rewrap:type_name -> conclave.vault.v1.RewrapReply
+	113, // 165: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
+	115, // 166: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
+	117, // 167: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
+	382, // 168: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	383, // 169: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	100, // 170: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	384, // 171: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	100, // 172: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
+	385, // 173: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	100, // 174: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
+	386, // 175: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	100, // 176: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
+	126, // 177: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
+	388, // 178: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	388, // 179: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	335, // 180: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	339, // 181: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	85,  // 182: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
+	123, // 183: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
+	389, // 184: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	389, // 185: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	389, // 186: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	388, // 187: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	389, // 188: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
+	122, // 189: conclave.vault.v1.ListCalendarReply.items:type_name -> conclave.vault.v1.CalendarEntry
+	388, // 190: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
+	388, // 191: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
+	388, // 192: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	124, // 193: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	388, // 194: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	130, // 195: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	389, // 196: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	388, // 197: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	129, // 198: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	128, // 199: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
+	127, // 200: conclave.vault.v1.NodeStatus.host_checks:type_name -> conclave.vault.v1.HostCheck
+	389, // 201: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
+	389, // 202: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	388, // 203: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	389, // 204: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	388, // 205: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	388, // 206: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	137, // 207: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	388, // 208: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	139, // 209: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	138, // 210: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	389, // 211: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	388, // 212: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	389, // 213: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	157, // 214: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	388, // 215: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	157, // 216: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	389, // 217: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	389, // 218: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	156, // 219: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	156, // 220: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	388, // 221: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	388, // 222: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	388, // 223: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	389, // 224: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	388, // 225: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	388, // 226: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	388, // 227: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	389, // 228: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	159, // 229: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	220, // 230: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	388, // 231: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	158, // 232: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	158, // 233: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 234: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 235: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	389, // 236: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	388, // 237: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	388, // 238: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	388, // 239: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	170, // 240: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	170, // 241: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	388, // 242: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	170, // 243: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	174, // 244: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	389, // 245: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	181, // 246: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	388, // 247: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	387, // 248: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	186, // 249: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	388, // 250: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	171, // 251: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	79,  // 252: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	40,  // 253: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	195, // 254: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	73,  // 255: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	248, // 256: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	388, // 257: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	53,  // 258: conclave.vault.v1.ReplayUsesReply.gaps:type_name -> conclave.vault.v1.RecordGap
+	388, // 259: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	191, // 260: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	195, // 261: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	248, // 262: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	186, // 263: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	388, // 264: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	194, // 265: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	388, // 266: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	73,  // 267: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	199, // 268: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	204, // 269: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	204, // 270: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	388, // 271: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	205, // 272: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	206, // 273: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	388, // 274: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	389, // 275: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
+	388, // 276: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	207, // 277: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	388, // 278: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	208, // 279: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	207, // 280: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	219, // 281: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	388, // 282: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 283: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	389, // 284: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	388, // 285: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	156, // 286: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	227, // 287: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	388, // 288: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	388, // 289: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	156, // 290: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	388, // 291: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	242, // 292: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	239, // 293: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	388, // 294: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	388, // 295: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	242, // 296: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	239, // 297: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	388, // 298: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	245, // 299: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	388, // 300: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	388, // 301: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	249, // 302: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	248, // 303: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	388, // 304: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	388, // 305: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	252, // 306: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	239, // 307: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	239, // 308: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	254, // 309: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	259, // 310: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	254, // 311: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	259, // 312: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	389, // 313: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	261, // 314: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	262, // 315: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	263, // 316: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	264, // 317: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	265, // 318: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	266, // 319: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	267, // 320: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	260, // 321: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	269, // 322: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	284, // 323: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	260, // 324: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 325: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	268, // 326: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	268, // 327: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	260, // 328: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	282, // 329: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	284, // 330: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	389, // 331: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	285, // 332: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	286, // 333: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	388, // 334: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	290, // 335: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	290, // 336: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	388, // 337: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	269, // 338: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	388, // 339: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	295, // 340: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	298, // 341: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	239, // 342: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	388, // 343: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	297, // 344: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	296, // 345: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	296, // 346: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	297, // 347: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	388, // 348: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
+	388, // 349: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	301, // 350: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	302, // 351: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	388, // 352: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	300, // 353: conclave.vault.v1.Issuer.auto_renew:type_name -> conclave.vault.v1.IssuerRenewal
+	389, // 354: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
+	388, // 355: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
+	388, // 356: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
+	388, // 357: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	2,   // 358: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	389, // 359: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	389, // 360: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	388, // 361: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	388, // 362: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	388, // 363: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	299, // 364: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	299, // 365: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	315, // 366: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	389, // 367: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
+	302, // 368: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 369: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 370: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	389, // 371: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	389, // 372: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	389, // 373: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	389, // 374: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	388, // 375: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	303, // 376: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	389, // 377: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	303, // 378: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	327, // 379: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	328, // 380: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	329, // 381: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	389, // 382: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	327, // 383: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	389, // 384: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	335, // 385: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	388, // 386: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	388, // 387: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	327, // 388: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	389, // 389: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	345, // 390: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	348, // 391: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	361, // 392: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	330, // 393: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	389, // 394: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	353, // 395: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
+	157, // 396: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
+	157, // 397: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	329, // 398: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	354, // 399: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
+	361, // 400: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	361, // 401: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	388, // 402: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	388, // 403: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	388, // 404: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	330, // 405: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	362, // 406: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	363, // 407: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	364, // 408: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	366, // 409: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	356, // 410: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	388, // 411: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	365, // 412: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	388, // 413: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	367, // 414: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	367, // 415: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	330, // 416: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	380, // 417: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	328, // 418: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	374, // 419: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	378, // 420: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	377, // 421: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	379, // 422: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	328, // 423: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	335, // 424: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	339, // 425: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	388, // 426: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	388, // 427: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 428: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 429: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	55,  // 430: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 431: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 432: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 433: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 434: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 435: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	48,  // 436: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
+	43,  // 437: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
+	45,  // 438: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
+	86,  // 439: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	66,  // 440: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	67,  // 441: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 442: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 443: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 444: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 445: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 446: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 447: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 448: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 449: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	74,  // 450: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	75,  // 451: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	77,  // 452: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	79,  // 453: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	80,  // 454: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	81,  // 455: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	93,  // 456: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	95,  // 457: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	97,  // 458: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	99,  // 459: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	101, // 460: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	103, // 461: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	107, // 462: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	105, // 463: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	112, // 464: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	109, // 465: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	110, // 466: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	114, // 467: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	116, // 468: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	88,  // 469: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	88,  // 470: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 471: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 472: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 473: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 474: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 475: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 476: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 477: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 478: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 479: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 480: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 481: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 482: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 483: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	118, // 484: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	120, // 485: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
+	125, // 486: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	135, // 487: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	140, // 488: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	142, // 489: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	147, // 490: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	148, // 491: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	150, // 492: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	151, // 493: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	152, // 494: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	154, // 495: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	160, // 496: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	161, // 497: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	162, // 498: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	163, // 499: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	144, // 500: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	145, // 501: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	169, // 502: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	165, // 503: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	131, // 504: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	167, // 505: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	133, // 506: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	171, // 507: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	172, // 508: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	172, // 509: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	176, // 510: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	177, // 511: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	178, // 512: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	179, // 513: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	182, // 514: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	184, // 515: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	187, // 516: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	189, // 517: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	192, // 518: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	196, // 519: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	197, // 520: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	200, // 521: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	202, // 522: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	214, // 523: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	215, // 524: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	209, // 525: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	211, // 526: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	212, // 527: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	213, // 528: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	216, // 529: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	216, // 530: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	217, // 531: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	221, // 532: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	229, // 533: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	223, // 534: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	230, // 535: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	225, // 536: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	232, // 537: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	228, // 538: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	234, // 539: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	236, // 540: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	304, // 541: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	306, // 542: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	310, // 543: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	308, // 544: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	311, // 545: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	312, // 546: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	313, // 547: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	315, // 548: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	316, // 549: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	317, // 550: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	318, // 551: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	321, // 552: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	322, // 553: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	324, // 554: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	325, // 555: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	270, // 556: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	272, // 557: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	273, // 558: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	275, // 559: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	277, // 560: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	279, // 561: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	280, // 562: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	278, // 563: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	283, // 564: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	287, // 565: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	289, // 566: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	289, // 567: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	293, // 568: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	240, // 569: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	243, // 570: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	250, // 571: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	253, // 572: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	255, // 573: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	257, // 574: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	237, // 575: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	246, // 576: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	368, // 577: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	370, // 578: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	340, // 579: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	341, // 580: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	342, // 581: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	343, // 582: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	344, // 583: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	346, // 584: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	349, // 585: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	350, // 586: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	351, // 587: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	352, // 588: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	355, // 589: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	331, // 590: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	332, // 591: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	333, // 592: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	338, // 593: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	357, // 594: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	358, // 595: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	336, // 596: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	372, // 597: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	375, // 598: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	57,  // 599: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	57,  // 600: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	56,  // 601: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 602: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	241, // 603: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	57,  // 604: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	57,  // 605: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	47,  // 606: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	49,  // 607: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
+	44,  // 608: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
+	57,  // 609: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
+	87,  // 610: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	57,  // 611: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	68,  // 612: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	57,  // 613: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	57,  // 614: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 615: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	57,  // 616: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 617: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 618: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 619: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	68,  // 620: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	76,  // 621: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	76,  // 622: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	78,  // 623: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	76,  // 624: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	68,  // 625: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	82,  // 626: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	94,  // 627: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	96,  // 628: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	98,  // 629: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	96,  // 630: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	102, // 631: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	104, // 632: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	108, // 633: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	106, // 634: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	113, // 635: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	111, // 636: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	111, // 637: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	115, // 638: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	117, // 639: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	89,  // 640: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	89,  // 641: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 642: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 643: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 644: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 645: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 646: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 647: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 648: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 649: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 650: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 651: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 652: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 653: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 654: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	119, // 655: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	121, // 656: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
+	68,  // 657: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	136, // 658: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	141, // 659: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	143, // 660: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	68,  // 661: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	149, // 662: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	153, // 663: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	153, // 664: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	153, // 665: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	155, // 666: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	68,  // 667: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	68,  // 668: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	68,  // 669: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	164, // 670: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	146, // 671: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	146, // 672: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	68,  // 673: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	166, // 674: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	132, // 675: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	168, // 676: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	134, // 677: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	173, // 678: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	173, // 679: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	175, // 680: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	68,  // 681: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	68,  // 682: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	68,  // 683: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	180, // 684: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	183, // 685: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	185, // 686: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	188, // 687: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	190, // 688: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	193, // 689: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	68,  // 690: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	198, // 691: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	201, // 692: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	203, // 693: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	203, // 694: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	203, // 695: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	210, // 696: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	68,  // 697: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	68,  // 698: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	68,  // 699: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	68,  // 700: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	68,  // 701: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	218, // 702: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	222, // 703: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	231, // 704: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	224, // 705: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	231, // 706: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	226, // 707: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	233, // 708: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	68,  // 709: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	235, // 710: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	68,  // 711: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	305, // 712: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	307, // 713: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	305, // 714: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	309, // 715: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	305, // 716: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	305, // 717: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	314, // 718: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	320, // 719: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	320, // 720: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	320, // 721: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	319, // 722: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	320, // 723: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	323, // 724: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	320, // 725: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	326, // 726: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	271, // 727: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	271, // 728: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	274, // 729: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	276, // 730: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	271, // 731: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	281, // 732: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	281, // 733: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	271, // 734: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	271, // 735: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	288, // 736: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	291, // 737: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	292, // 738: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	294, // 739: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	241, // 740: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	244, // 741: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	251, // 742: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	254, // 743: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	256, // 744: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	258, // 745: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	238, // 746: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	247, // 747: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	369, // 748: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	371, // 749: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	360, // 750: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 751: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 752: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 753: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 754: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	347, // 755: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	360, // 756: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 757: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 758: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 759: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 760: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 761: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	360, // 762: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	334, // 763: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	373, // 764: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	360, // 765: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	359, // 766: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	337, // 767: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	373, // 768: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	376, // 769: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	599, // [599:770] is the sub-list for method output_type
+	428, // [428:599] is the sub-list for method input_type
+	428, // [428:428] is the sub-list for extension type_name
+	428, // [428:428] is the sub-list for extension extendee
+	0,   // [0:428] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -33848,7 +35244,7 @@ func file_transport_vaultpb_vault_proto_init() {
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[10].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[37].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[83].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[88].OneofWrappers = []any{
 		(*Item_Sign)(nil),
 		(*Item_Verify)(nil),
 		(*Item_Mac)(nil),
@@ -33861,7 +35257,7 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*Item_Encapsulate)(nil),
 		(*Item_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[84].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[89].OneofWrappers = []any{
 		(*ItemReply_Error)(nil),
 		(*ItemReply_Sign)(nil),
 		(*ItemReply_Verify)(nil),
@@ -33875,24 +35271,24 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ItemReply_Encapsulate)(nil),
 		(*ItemReply_Decapsulate)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[86].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[90].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[94].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[136].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[176].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[91].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[95].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[99].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[145].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[185].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[289].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[298].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[299].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[308].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   374,
+			NumMessages:   386,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

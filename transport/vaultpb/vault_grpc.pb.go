@@ -44,6 +44,8 @@ const (
 	Keys_ChangeKey_FullMethodName       = "/conclave.vault.v1.Keys/ChangeKey"
 	Keys_CheckKeyChange_FullMethodName  = "/conclave.vault.v1.Keys/CheckKeyChange"
 	Keys_ListDependants_FullMethodName  = "/conclave.vault.v1.Keys/ListDependants"
+	Keys_SignOff_FullMethodName         = "/conclave.vault.v1.Keys/SignOff"
+	Keys_WithdrawSignOff_FullMethodName = "/conclave.vault.v1.Keys/WithdrawSignOff"
 	Keys_GetPublicKey_FullMethodName    = "/conclave.vault.v1.Keys/GetPublicKey"
 	Keys_SetBudget_FullMethodName       = "/conclave.vault.v1.Keys/SetBudget"
 	Keys_ReleaseKeys_FullMethodName     = "/conclave.vault.v1.Keys/ReleaseKeys"
@@ -85,6 +87,11 @@ type KeysClient interface {
 	CheckKeyChange(ctx context.Context, in *ChangeKeyRequest, opts ...grpc.CallOption) (*CheckKeyChangeReply, error)
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(ctx context.Context, in *ListDependantsRequest, opts ...grpc.CallOption) (*ListDependantsReply, error)
+	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
+	// the right sign-off or the right and approvals to destroy the key.
+	SignOff(ctx context.Context, in *SignOffRequest, opts ...grpc.CallOption) (*SignOffReply, error)
+	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+	WithdrawSignOff(ctx context.Context, in *WithdrawSignOffRequest, opts ...grpc.CallOption) (*KeyReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(ctx context.Context, in *GetPublicKeyRequest, opts ...grpc.CallOption) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -207,6 +214,26 @@ func (c *keysClient) ListDependants(ctx context.Context, in *ListDependantsReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListDependantsReply)
 	err := c.cc.Invoke(ctx, Keys_ListDependants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) SignOff(ctx context.Context, in *SignOffRequest, opts ...grpc.CallOption) (*SignOffReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignOffReply)
+	err := c.cc.Invoke(ctx, Keys_SignOff_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) WithdrawSignOff(ctx context.Context, in *WithdrawSignOffRequest, opts ...grpc.CallOption) (*KeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyReply)
+	err := c.cc.Invoke(ctx, Keys_WithdrawSignOff_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -351,6 +378,11 @@ type KeysServer interface {
 	CheckKeyChange(context.Context, *ChangeKeyRequest) (*CheckKeyChangeReply, error)
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error)
+	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
+	// the right sign-off or the right and approvals to destroy the key.
+	SignOff(context.Context, *SignOffRequest) (*SignOffReply, error)
+	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+	WithdrawSignOff(context.Context, *WithdrawSignOffRequest) (*KeyReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -415,6 +447,12 @@ func (UnimplementedKeysServer) CheckKeyChange(context.Context, *ChangeKeyRequest
 }
 func (UnimplementedKeysServer) ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDependants not implemented")
+}
+func (UnimplementedKeysServer) SignOff(context.Context, *SignOffRequest) (*SignOffReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignOff not implemented")
+}
+func (UnimplementedKeysServer) WithdrawSignOff(context.Context, *WithdrawSignOffRequest) (*KeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method WithdrawSignOff not implemented")
 }
 func (UnimplementedKeysServer) GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPublicKey not implemented")
@@ -628,6 +666,42 @@ func _Keys_ListDependants_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KeysServer).ListDependants(ctx, req.(*ListDependantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_SignOff_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignOffRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).SignOff(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_SignOff_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).SignOff(ctx, req.(*SignOffRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_WithdrawSignOff_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WithdrawSignOffRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).WithdrawSignOff(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_WithdrawSignOff_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).WithdrawSignOff(ctx, req.(*WithdrawSignOffRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -872,6 +946,14 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListDependants",
 			Handler:    _Keys_ListDependants_Handler,
+		},
+		{
+			MethodName: "SignOff",
+			Handler:    _Keys_SignOff_Handler,
+		},
+		{
+			MethodName: "WithdrawSignOff",
+			Handler:    _Keys_WithdrawSignOff_Handler,
 		},
 		{
 			MethodName: "GetPublicKey",
@@ -2505,6 +2587,7 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	Cluster_Status_FullMethodName            = "/conclave.vault.v1.Cluster/Status"
+	Cluster_ListCalendar_FullMethodName      = "/conclave.vault.v1.Cluster/ListCalendar"
 	Cluster_AcknowledgeAlert_FullMethodName  = "/conclave.vault.v1.Cluster/AcknowledgeAlert"
 	Cluster_ListNodes_FullMethodName         = "/conclave.vault.v1.Cluster/ListNodes"
 	Cluster_CreateJoinToken_FullMethodName   = "/conclave.vault.v1.Cluster/CreateJoinToken"
@@ -2536,6 +2619,8 @@ const (
 type ClusterClient interface {
 	// Status returns the state of the cluster and the status that each node reports.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
+	// ListCalendar lists by date what ends within a period, and everything that an alert announces, as far as the caller may read it.
+	ListCalendar(ctx context.Context, in *ListCalendarRequest, opts ...grpc.CallOption) (*ListCalendarReply, error)
 	// AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
 	AcknowledgeAlert(ctx context.Context, in *AcknowledgeAlertRequest, opts ...grpc.CallOption) (*OrderReply, error)
 	// ListNodes lists the nodes of the cluster.
@@ -2597,6 +2682,16 @@ func (c *clusterClient) Status(ctx context.Context, in *StatusRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
 	err := c.cc.Invoke(ctx, Cluster_Status_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ListCalendar(ctx context.Context, in *ListCalendarRequest, opts ...grpc.CallOption) (*ListCalendarReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListCalendarReply)
+	err := c.cc.Invoke(ctx, Cluster_ListCalendar_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2830,6 +2925,8 @@ func (c *clusterClient) ConfirmClock(ctx context.Context, in *ConfirmClockReques
 type ClusterServer interface {
 	// Status returns the state of the cluster and the status that each node reports.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
+	// ListCalendar lists by date what ends within a period, and everything that an alert announces, as far as the caller may read it.
+	ListCalendar(context.Context, *ListCalendarRequest) (*ListCalendarReply, error)
 	// AcknowledgeAlert closes an event of misuse that Status lists. The identity that caused an event cannot acknowledge it.
 	AcknowledgeAlert(context.Context, *AcknowledgeAlertRequest) (*OrderReply, error)
 	// ListNodes lists the nodes of the cluster.
@@ -2889,6 +2986,9 @@ type UnimplementedClusterServer struct{}
 
 func (UnimplementedClusterServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedClusterServer) ListCalendar(context.Context, *ListCalendarRequest) (*ListCalendarReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListCalendar not implemented")
 }
 func (UnimplementedClusterServer) AcknowledgeAlert(context.Context, *AcknowledgeAlertRequest) (*OrderReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcknowledgeAlert not implemented")
@@ -2988,6 +3088,24 @@ func _Cluster_Status_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Status(ctx, req.(*StatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ListCalendar_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListCalendarRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListCalendar(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListCalendar_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListCalendar(ctx, req.(*ListCalendarRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3375,6 +3493,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Cluster_Status_Handler,
 		},
 		{
+			MethodName: "ListCalendar",
+			Handler:    _Cluster_ListCalendar_Handler,
+		},
+		{
 			MethodName: "AcknowledgeAlert",
 			Handler:    _Cluster_AcknowledgeAlert_Handler,
 		},
@@ -3504,8 +3626,8 @@ type AccessClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
 	// WhoCan lists everyone who may perform an action on a path through a role, a label or a grant.
 	WhoCan(ctx context.Context, in *WhoCanRequest, opts ...grpc.CallOption) (*WhoCanReply, error)
-	// ReplayUses summarises the usage logs. If the request includes a change of grants, the change is not applied, and the summary covers
-	// only the uses that it would have refused.
+	// ReplayUses says who used which keys, from the nodes' usage summaries. If the request includes a change, the change is not
+	// applied, and the reply has only the uses that it would have refused.
 	ReplayUses(ctx context.Context, in *ReplayUsesRequest, opts ...grpc.CallOption) (*ReplayUsesReply, error)
 	// AnalyseIncident reports who used a possibly compromised key, who can use it, and which response steps remain. It changes nothing. It
 	// reads with the caller's permissions, and lists in `unknown` what it could not read.
@@ -3667,8 +3789,8 @@ type AccessServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
 	// WhoCan lists everyone who may perform an action on a path through a role, a label or a grant.
 	WhoCan(context.Context, *WhoCanRequest) (*WhoCanReply, error)
-	// ReplayUses summarises the usage logs. If the request includes a change of grants, the change is not applied, and the summary covers
-	// only the uses that it would have refused.
+	// ReplayUses says who used which keys, from the nodes' usage summaries. If the request includes a change, the change is not
+	// applied, and the reply has only the uses that it would have refused.
 	ReplayUses(context.Context, *ReplayUsesRequest) (*ReplayUsesReply, error)
 	// AnalyseIncident reports who used a possibly compromised key, who can use it, and which response steps remain. It changes nothing. It
 	// reads with the caller's permissions, and lists in `unknown` what it could not read.
@@ -6784,9 +6906,10 @@ type CeremoniesClient interface {
 	StartRoster(ctx context.Context, in *StartRosterRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// SignRoster submits a custodian's signature on a proposed roster.
 	SignRoster(ctx context.Context, in *SignRosterRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
-	// StartAppointment proposes a new administrator. The certificate becomes valid once a threshold of custodians has signed.
+	// StartAppointment proposes a new administrator, or new certificates for expired approvers. A certificate becomes valid once a
+	// threshold of custodians has signed.
 	StartAppointment(ctx context.Context, in *StartAppointmentRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
-	// SignAppointment submits a custodian's signature on the appointment of an administrator.
+	// SignAppointment submits a custodian's signature on the appointment of an administrator or of approvers.
 	SignAppointment(ctx context.Context, in *SignAppointmentRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
 	// StartChange starts a ceremony that deals new shares, either to different custodians or for a new master key.
 	StartChange(ctx context.Context, in *StartChangeRequest, opts ...grpc.CallOption) (*CeremonyReply, error)
@@ -7065,9 +7188,10 @@ type CeremoniesServer interface {
 	StartRoster(context.Context, *StartRosterRequest) (*CeremonyReply, error)
 	// SignRoster submits a custodian's signature on a proposed roster.
 	SignRoster(context.Context, *SignRosterRequest) (*CeremonyReply, error)
-	// StartAppointment proposes a new administrator. The certificate becomes valid once a threshold of custodians has signed.
+	// StartAppointment proposes a new administrator, or new certificates for expired approvers. A certificate becomes valid once a
+	// threshold of custodians has signed.
 	StartAppointment(context.Context, *StartAppointmentRequest) (*CeremonyReply, error)
-	// SignAppointment submits a custodian's signature on the appointment of an administrator.
+	// SignAppointment submits a custodian's signature on the appointment of an administrator or of approvers.
 	SignAppointment(context.Context, *SignAppointmentRequest) (*CeremonyReply, error)
 	// StartChange starts a ceremony that deals new shares, either to different custodians or for a new master key.
 	StartChange(context.Context, *StartChangeRequest) (*CeremonyReply, error)

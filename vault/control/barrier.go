@@ -135,9 +135,18 @@ func (p *Plane) completeBarrier(index uint64) {
 	}
 }
 
+// BeforeBarrierEnds registers, before Run, what the leader does when a restriction is in force but the log does not say so yet.
+// waited are the nodes whose leases had to run out. The work must be bounded, and a new leader may repeat it.
+func (p *Plane) BeforeBarrierEnds(work func(ctx context.Context, index uint64, waited []fsm.NodeID)) {
+	p.beforeBarrierEnds = work
+}
+
 func (p *Plane) recordBarrier(ctx context.Context, index uint64) {
 	waited, err := p.Proposer.AwaitRestriction(ctx, index)
 	if err == nil {
+		if p.beforeBarrierEnds != nil {
+			p.beforeBarrierEnds(ctx, index, waited)
+		}
 		heard, _ := p.holders(index)
 		_, err = p.Commit(ctx, fsm.CompleteBarrier{Restriction: index, Waited: waited, Heard: heard})
 	}

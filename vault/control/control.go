@@ -54,6 +54,8 @@ type Plane struct {
 	Clock    *Clock
 	handlers map[string]handler // of calls between nodes, by kind; New and the parts' constructors fill it
 
+	beforeBarrierEnds func(ctx context.Context, index uint64, waited []fsm.NodeID) // may be nil
+
 	leadReady atomic.Uint64 // the term for which this node, as leader, has applied everything before it
 
 	mu       sync.Mutex

@@ -108,7 +108,7 @@ func New(cfg Config) *Guard {
 	}
 	g := &Guard{cfg: cfg, cache: newCache(cfg.CacheKeys), decisions: newDecisions(), ledger: newLedger(cfg.Node, cfg.Boot)}
 	for used, at := range cfg.Uses.Before {
-		t := &tally{}
+		t := &tally{recovered: true}
 		t.note(at.UnixMilli())
 		g.ledger.tallies[accountID{fsm.KeyID(used.KeyID), fsm.Version(used.Version)}] = t
 	}

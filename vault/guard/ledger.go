@@ -29,11 +29,18 @@ type tally struct {
 	dead  atomic.Bool
 	idle  int32 // sweeps
 	loan  loan
+
+	wrote     atomic.Int64 // see fsm.UsedVersion.WroteAt
+	urgent    atomic.Bool  // the next sweep reports it
+	recovered bool         // last comes from the usage log, and no sweep has looked at it
 }
 
 // note takes the time of a use, unless a later one is known.
-func (t *tally) note(at int64) {
-	for old := t.last.Load(); old < at && !t.last.CompareAndSwap(old, at); old = t.last.Load() {
+func (t *tally) note(at int64) { advance(&t.last, at) }
+
+func advance(latest *atomic.Int64, at int64) {
+	for old := latest.Load(); old < at && !latest.CompareAndSwap(old, at); {
+		old = latest.Load()
 	}
 }
 

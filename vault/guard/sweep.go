@@ -48,7 +48,7 @@ func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Com
 
 // ReportUses returns nil when the log has this node's latest use of every version of a key.
 func (g *Guard) ReportUses(ctx context.Context, k *fsm.Key, report func(context.Context, fsm.Command) error) error {
-	return g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untoldOf(k) }, report)
+	return g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untoldOf(g.cfg.State(), k) }, report)
 }
 
 // recordUses reports the uses that are due. Those that it could not report stay for the next time.
@@ -75,13 +75,17 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 	stale := fsm.TimeOf(now.Add(-recordEvery))
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
+		t.presumeWrite(s, id)
+		if t.urgent.Load() {
+			return t.tell(id), true
+		}
 		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.
 		at, count := t.last.Load(), t.count.Load()
 		if (at != 0 || count != 0) && t.told <= stale {
 			v, _ := s.Ledger().Record(id.key).Version(id.version)
 			t.told = v.LastUsed
 		}
-		if at != 0 && fsm.Time(at) <= t.told {
+		if at != 0 && fsm.Time(at) <= t.told && t.wrote.Load() == 0 {
 			t.last.CompareAndSwap(at, 0) // the cluster knows, or has heard of a later one
 		}
 		if t.last.Load() == 0 && t.count.Load() == 0 {
@@ -111,7 +115,10 @@ func rotateUses(s *fsm.State, id fsm.KeyID) uint64 {
 
 // tell takes what there is to report.
 func (t *tally) tell(id accountID) fsm.UsedVersion {
-	return fsm.UsedVersion{Key: id.key, Version: id.version, At: fsm.Time(t.last.Swap(0)), Operations: t.count.Swap(0)}
+	t.urgent.Store(false)
+	return fsm.UsedVersion{
+		Key: id.key, Version: id.version, At: fsm.Time(t.last.Swap(0)), Operations: t.count.Swap(0), WroteAt: fsm.Time(t.wrote.Swap(0)),
+	}
 }
 
 // untold are the versions with uses that nobody has been told of.
@@ -125,12 +132,13 @@ func (l *ledger) untold() []fsm.UsedVersion {
 }
 
 // untoldOf is untold for one key.
-func (l *ledger) untoldOf(k *fsm.Key) (all []fsm.UsedVersion) {
+func (l *ledger) untoldOf(s *fsm.State, k *fsm.Key) (all []fsm.UsedVersion) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range k.Versions {
 		id := accountID{k.ID, k.Versions[i].Version}
 		if t := l.tallies[id]; t != nil && t.last.Load() != 0 {
+			t.presumeWrite(s, id)
 			all = append(all, t.tell(id))
 		}
 	}
@@ -144,6 +152,8 @@ func (l *ledger) mark(versions []fsm.UsedVersion) {
 		if t := l.tallies[accountID{v.Key, v.Version}]; t != nil {
 			t.count.Add(v.Operations)
 			t.note(int64(v.At))
+			advance(&t.wrote, int64(v.WroteAt))
+			t.urgent.Store(true)
 		}
 	}
 }

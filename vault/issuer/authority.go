@@ -62,6 +62,10 @@ func (i Issuer) authority(now time.Time) (authority, error) {
 	}
 	by, err := parseChain(c)
 	by.notAfter = i.State.Issuers().End(i.Record, c).Time()
+	if i.Record.Renewal != nil && !by.notAfter.After(now) {
+		return authority{}, fmt.Errorf("%w: the originator period of %s has ended, and its renewal is not complete; see: conclave ca show",
+			guard.ErrKeyState, i.Key)
+	}
 	if above := i.State.Issuers().CompromisedAbove(c); above != nil {
 		by.exposed = fmt.Sprintf("version %d of %s, in the chain of %s, is compromised, and verifiers will stop trusting it; "+
 			"an administrator must have %[3]s certified again: conclave ca create", above.Version, above.Key, i.Key)
@@ -346,17 +350,24 @@ func (a Authority) prepare(i Issuer, request *x509.CertificateRequest, now time.
 	if life < time.Minute || life > fsm.MaxAuthorityLife {
 		return nil, by, 0, invalid("a CA certificate must last from a minute to 30 years, not %s", life)
 	}
-	for above, parent := range by.chain {
-		if parent.MaxPathLen >= 0 && int(a.PathLength)+above+1 > parent.MaxPathLen {
-			return nil, by, 0, invalid("%s allows %d levels of CAs below it, and this would make %d",
-				parent.Subject, parent.MaxPathLen, int(a.PathLength)+above+1)
-		}
+	if err := by.allowsLevels(int(a.PathLength)); err != nil {
+		return nil, by, 0, err
 	}
 	if a.Key != "" && len(by.chain) >= fsm.MaxChain {
 		return nil, by, 0, invalid("a chain may have at most %d certificates, and that of %s has as many already", fsm.MaxChain, i.Key)
 	}
 	next.NotBefore, next.NotAfter = now.Add(-backdate), now.Add(life)
 	return next, by, life, nil
+}
+
+// allowsLevels checks the path length of a CA certificate against those of the chain that signs it.
+func (a authority) allowsLevels(pathLength int) error {
+	for above, parent := range a.chain {
+		if levels := pathLength + above + 1; parent.MaxPathLen >= 0 && levels > parent.MaxPathLen {
+			return invalid("%s allows %d levels of CAs below it, and this would make %d", parent.Subject, parent.MaxPathLen, levels)
+		}
+	}
+	return nil
 }
 
 // omitted are the names of a request that a CA's certificate does not get.

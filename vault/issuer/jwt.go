@@ -26,7 +26,7 @@ import (
 
 const (
 	// maxTokenLife bounds every template, because no token can be revoked by itself. So long a deactivated version stays in the JWKS.
-	maxTokenLife = 24 * time.Hour
+	maxTokenLife = fsm.MaxTokenLife
 	// maxClaimName is OpenID Connect's limit for sub (Core §2), and ours for an audience.
 	maxClaimName = 255
 

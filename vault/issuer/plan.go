@@ -27,6 +27,7 @@ type Plan struct {
 	Certificate *Authority
 	RequestID   fsm.RequestID // of that call; may be empty
 	Chain       string        // for a key that will be imported
+	AutoRenew   bool          // a standing order will follow the Certificate
 }
 
 // Check refuses what the steps after the creation of the key would refuse. It signs nothing with a key of the cluster, and writes nothing.
@@ -49,6 +50,13 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, p Plan) (index u
 	i := Issuer{Issuer: &fsm.Issuer{Key: p.Name}, Record: planned, State: s}
 	if err := cmp.Or(i.checkAddress(p.URL), control.Refusal(s.AdmitsIssuer(p.URL, p.RequestID))); err != nil {
 		return 0, err
+	}
+	if p.AutoRenew && p.Certificate != nil {
+		needs.Also = s.Concerned(fsm.SetRenewal{}).Also
+		admitted := s.AdmitsRenewal(c.ID, planned.Class, cmp.Or(p.Certificate.Life, intermediateLife))
+		if err := cmp.Or(control.Refusal(admitted), policy.Authorize(s, c, fsm.ActionAutoRenew, needs)); err != nil {
+			return 0, err
+		}
 	}
 	switch a := p.Certificate; {
 	case p.Chain != "":

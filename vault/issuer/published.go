@@ -31,17 +31,28 @@ func (k *Keeper) Published(ctx context.Context, caller *policy.Principal, name f
 	var i Issuer
 	policy.Note(ctx, fsm.ReadKey)
 	err := k.settled(ctx, name, func(s *fsm.State) (err error) {
-		if i, err = issuerOf(s, name); (err != nil || i.URL == "") && (caller == nil || policy.Authorize(s, *caller, fsm.ReadKey, s.OfKey(name)) != nil) {
-			return errUnpublished
-		}
+		i, err = publishedTo(s, caller, name)
 		return err
 	})
 	if err != nil {
 		return Document{}, err
 	}
+	if i.Record.Issues == fsm.IssuesX509 && (file == crlsFile || file == rootsFile) {
+		return k.bundle(ctx, i, caller, file)
+	}
 	d, err := formats[i.Record.Issues].published(k, ctx, i, file, query)
 	d.Index = i.State.Applied()
 	return d, err
+}
+
+// publishedTo finds an issuer that has an address, or whose key the caller may read.
+func publishedTo(s *fsm.State, caller *policy.Principal, name fsm.KeyName) (Issuer, error) {
+	i, err := issuerOf(s, name)
+	public := err == nil && i.URL != ""
+	if !public && (caller == nil || policy.Authorize(s, *caller, fsm.ReadKey, s.OfKey(name)) != nil) {
+		return i, errUnpublished
+	}
+	return i, err
 }
 
 func (i Issuer) noFile(file, there string) error {
@@ -100,5 +111,6 @@ func (k *Keeper) publishedX509(ctx context.Context, i Issuer, file string, query
 		body, err := k.revocationList(ctx, i, chain)
 		return Document{ContentType: "application/pkix-crl", Body: body}, err
 	}
-	return Document{}, i.noFile(file, "-/ocsp, and once it has a certificate -/chain.pem, -/root.pem, -/latest.crl, -/VERSION.crt and -/VERSION.crl")
+	return Document{}, i.noFile(file, "-/ocsp, and once it has a certificate -/chain.pem, -/root.pem, -/roots.pem, "+
+		"-/crls.pem, -/latest.crl, -/VERSION.crt and -/VERSION.crl")
 }

@@ -58,7 +58,14 @@ func TestAnAuthorityBelowAStolenOneIsCounted(t *testing.T) {
 	p := newPKI(t)
 	counts := func(want int) {
 		t.Helper()
-		if got := p.Node("n1").Control.State().Issuers().CountDistrusted(); got != want {
+		got := 0
+		issuers := p.Node("n1").Control.State().Issuers()
+		for _, i := range issuers.All() {
+			if issuers.Distrusted(i.Key) {
+				got++
+			}
+		}
+		if got != want {
 			t.Errorf("%d are counted, want %d", got, want)
 		}
 	}

@@ -30,12 +30,16 @@ func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
 			urgent = append(urgent, byVersion[v.Version])
 		}
 	}
+	stopped := i.Stopped()
 	switch c := i.State.Cluster(); {
 	case c.Lockdown(i.Record) != nil:
 		urgent = append(urgent, fmt.Sprintf("%s is locked down and issues nothing; see: conclave lockdown list", i.Key))
 	case c.Hold.Holds(i.Record):
 		urgent = append(urgent, fmt.Sprintf("%s is held and issues nothing; see: conclave key release", i.Key))
+	case stopped != "" && !i.explainsStop(signing):
+		urgent = append(urgent, fmt.Sprintf("%s cannot issue: %s", i.Key, stopped))
 	}
+	urgent = append(urgent, i.replacementWarnings()...)
 	var ended endings
 	for one := range issuers.IssuedBy(i.Key, "") {
 		ended.note(one, i.State.Time())
@@ -130,7 +134,7 @@ func (i Issuer) flaw(v fsm.KeyVersion) string {
 		return why
 	case compromised != nil:
 		return fmt.Sprintf("chains to version %d of %s, which is compromised", compromised.Version, compromised.Key)
-	case v.State != fsm.StateActive:
+	case v.State != fsm.StateActive && i.missesStatus(v.Version):
 		return fmt.Sprintf("is %s and cannot sign revocations", v.State)
 	}
 	return ""

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -51,7 +50,7 @@ const MaxLocated = 100_000
 
 // NewObject is what a caller asks for.
 type NewObject struct {
-	Folder string // empty: see policy.Folders
+	Folder string // empty: see homeFolder
 	fsm.Content
 	// Secret is empty if the node is to generate it. It stays out of the request's hash, which the state keeps: it may be a password.
 	Secret                   []byte `json:"-"`
@@ -112,15 +111,12 @@ func (o *Store) Create(ctx context.Context, c policy.Principal, id fsm.RequestID
 
 // homeFolder is where a caller's new objects go. It refuses to guess: a replica might not see the other folder.
 func homeFolder(s *fsm.State, c policy.Principal) (string, error) {
-	switch folders, own := policy.Folders(s, c, fsm.ActionCreateObject), policy.OwnFolder(c.ID); {
-	case len(folders) == 1:
-		return string(folders[0]), nil
-	case slices.Contains(folders, own):
-		return string(own), nil
-	default:
+	folders := policy.RankedFolders(s, c, fsm.ActionCreateObject)[0]
+	if len(folders) > 1 {
 		return "", fmt.Errorf("%w: your grants allow %s in several folders (%s and %s), and the request names none: "+
 			"ask an administrator to leave one", control.ErrInvalid, fsm.ActionCreateObject, folders[0], folders[1])
 	}
+	return string(folders[0]), nil
 }
 
 // seal generates the key of a new object, and encrypts the secret with it.
@@ -286,7 +282,7 @@ type Located struct {
 	Index uint64
 }
 
-// Locate finds objects in the caller's folders, newest first; limit 0 is all. It sees every creation that was acknowledged before.
+// Locate finds objects in the caller's folders (see search); limit 0 is all. It sees every creation that was acknowledged before.
 // A caller without a folder is refused, since an empty list would say that their keys do not exist.
 func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilter, offset, limit int) (Located, error) {
 	policy.Note(ctx, fsm.ReadKey)
@@ -297,26 +293,13 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 	if err != nil {
 		return Located{}, err
 	}
-	var found []*fsm.Key
-	refusal, admitted := policy.ErrNotUser, false
-	for _, folder := range policy.Folders(s, c, fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt, fsm.ActionCreateObject) {
-		if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Name: fsm.KeyName(folder), Class: fsm.ClassStandard}); err != nil {
-			refusal = err
-			continue
-		}
-		found, admitted = append(found, s.Objects(folder, f, o.Now())...), true
+	found, err := search(s, c, f, o.Now())
+	if err != nil {
+		return Located{}, err
 	}
-	if !admitted {
-		return Located{}, fmt.Errorf("you have no folder of KMIP objects (conclave kmip client): %w", refusal)
-	}
-	found = slices.DeleteFunc(found, func(k *fsm.Key) bool { return policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil })
 	if len(found) == 0 {
 		o.reportScheduled(ctx, s, c, f)
 	}
-	slices.SortFunc(found, func(a, b *fsm.Key) int {
-		return cmp.Or(cmp.Compare(b.ObjectInitialDate(), a.ObjectInitialDate()), cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(b.ID, a.ID))
-	})
-	found = slices.Compact(found) // folders may be nested
 	page := found[min(offset, len(found)):]
 	if limit > 0 {
 		page = page[:min(limit, len(page))]
@@ -329,22 +312,4 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 		out.IDs[i] = fsm.KeyID(k.ObjectIdentifier())
 	}
 	return out, nil
-}
-
-// reportScheduled counts a search that found nothing as a refused use, if the object of that name awaits destruction and the
-// caller may use it. A client that knows its key only by name never gets as far as the fetch that would raise the alert.
-func (o *Store) reportScheduled(ctx context.Context, s *fsm.State, c policy.Principal, f fsm.ObjectFilter) {
-	for _, use := range []fsm.Action{fsm.OpFetch, fsm.OpObjectDecrypt} {
-		for _, folder := range policy.Folders(s, c, use) {
-			for _, k := range s.ScheduledObjects(folder, f, o.Now()) {
-				if policy.Authorize(s, c, use, s.OfKey(k.Name)) != nil {
-					continue
-				}
-				if _, err := o.cfg.Guard.Inspect(ctx, guard.Request{Caller: c, Op: use, Name: k.Name}); guard.Forbids(err) {
-					policy.NoteRefusedUse(ctx, k.Name, use, err)
-					return
-				}
-			}
-		}
-	}
 }

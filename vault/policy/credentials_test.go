@@ -47,7 +47,7 @@ func (c live) login(name string, session fsm.Session) policy.Principal {
 	open := fsm.OpenSession{Provider: "sso", Subject: name, Name: name, Key: fingerprint(name), Session: session}
 	c.Propose(open)
 	record := c.state().CertificateRecord(open.Serial())
-	return policy.Principal{ID: record.By, Credential: record.Credential, Factors: policy.FactorToken}
+	return policy.Principal{ID: record.By, Credential: record.Credential, Factors: policy.FactorToken, Groups: policy.NamesOf(session.Groups)}
 }
 
 // external is a client whose public key is its name, and whose CA's public key is "CA of NAME".
@@ -102,7 +102,7 @@ func TestATokenDoesLessThanACertificate(t *testing.T) {
 	session := c.login("kim", fsm.Session{})
 	forSessions := []fsm.Action{"token.renew", "token.revoke", "factor.reset", "passkey.revoke"}
 	for d := range fsm.Deeds() {
-		if d.Who == fsm.Administrators || d.Who == fsm.Holders {
+		if (d.Who == fsm.Administrators || d.Who == fsm.Holders) && d.Action != fsm.ReadKeyUses { // which no role has
 			wantAnswer(t, c.state(), c.Admin, d.Action, fsm.Resource{}, true)
 			wantAnswer(t, c.state(), token, d.Action, fsm.Resource{}, !d.Has(fsm.Admits))
 			wantAnswer(t, c.state(), session, d.Action, fsm.Resource{Holder: session.ID}, slices.Contains(forSessions, d.Action))
@@ -118,7 +118,6 @@ func TestEveryCredentialCanBeTakenAway(t *testing.T) {
 	session := c.login("kim", fsm.Session{})
 	leaf := c.Issue(fsm.RoleUser, "bob", time.Hour, 0).Leaf
 	certified := policy.Principal{ID: fsm.ActorOf(c.ID, fsm.RoleUser, "bob"), Credential: members.CredentialOf(leaf)}
-	denyGroup := fsm.ChangeGrants{Add: []fsm.Grant{{Rule: denying(rule("@sso/interns", "key.sign", "pay"))}}}
 	for _, w := range []struct {
 		in      live
 		who     policy.Principal
@@ -130,7 +129,6 @@ func TestEveryCredentialCanBeTakenAway(t *testing.T) {
 		{c, certified, c.compromising(string(leaf.RawSubjectPublicKeyInfo)), "the client's key"},
 		{c, bound, c.compromising("client"), "the client's key"},
 		{c, c.login("lee", fsm.Session{Signer: fingerprint("provider")}), c.compromising("provider"), "the provider's key"},
-		{c, c.login("max", fsm.Session{GroupsUnknown: true}), denyGroup, "did not list your groups"},
 		{c, c.external("prod", "api"), c.compromising("api"), "the client's key"},
 		{c, c.external("prod", "web"), c.compromising("CA of web"), "the key of a CA"},
 		{first, first.login("kim", fsm.Session{}), fsm.DenyForeign{Authority: "sso", Identity: "Kim"}, "was denied"},

@@ -22,7 +22,7 @@ type Call struct {
 // Question is whether the grants let an identity do something. It needs no credential, so it can be asked about anybody, and about any time.
 type Question struct {
 	ID     fsm.Actor
-	Groups Names // that his authority vouches for
+	Groups Names // that his authority vouches for, or UnknownGroups
 	Call
 	Factor bool // he has shown a second one
 	Deed   *fsm.Deed
@@ -108,7 +108,7 @@ func (q Question) outranks(s *fsm.State, deny *fsm.Grant) (does bool) {
 func (q Question) is(user string) bool {
 	me := fsm.WhoOf(q.ID)
 	if group, grouped := strings.CutPrefix(user, "@"+me.Authority()+"/"); grouped {
-		return q.Groups.Has(group)
+		return q.Groups != UnknownGroups && q.Groups.Has(group)
 	}
 	return fsm.Who(user) == me
 }
@@ -126,7 +126,9 @@ func (q Question) his(s *fsm.State, visit func(map[fsm.Scope][]*fsm.Grant)) {
 	for _, group := range access.GroupsOf(me) {
 		visit(access.Of(group))
 	}
-	if q.Groups != "" {
+	if q.Groups == UnknownGroups {
+		visit(access.GroupDenies(me.Authority()))
+	} else if q.Groups != "" {
 		prefix := "@" + me.Authority() + "/"
 		for group := range strings.SplitSeq(string(q.Groups), "\n") {
 			visit(access.Of(fsm.Who(prefix + group)))
@@ -207,7 +209,7 @@ func (q Question) reaching(grants map[fsm.Scope][]*fsm.Grant, visit func(*fsm.Gr
 
 // Conditions that a call can miss.
 const (
-	MissesContext = "the context is another one"
+	missesContext = "the context is another one"
 	missesFactor  = "it needs a second factor"
 )
 
@@ -229,7 +231,7 @@ func (q Question) misses(g *fsm.Grant) string {
 	anyContext := !g.Deny && q.Deed.Action == fsm.ReadKey || g.Deny && (q.Deed.AnyContext() || q.On.EveryContext)
 	for _, pair := range g.Context {
 		if value, given := q.On.Context[pair.Name]; (!given || value != pair.Value) && !anyContext {
-			return MissesContext
+			return missesContext
 		}
 	}
 	switch {

@@ -1,19 +1,31 @@
 package policy
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// ImportedObjects lists the KMIP objects that an imported identifier can mean to a caller: those in the folders of the caller's
-// grants, as far as the caller may see them. Such an identifier is unique only within a folder.
+// ImportedObjects lists the KMIP objects that an imported identifier can mean to a caller: those that the caller may see
+// in the folders of the most senior grantor to have any. Such an identifier is unique only within a folder. All of that
+// grantor's folders count alike, because a client that was moved may mean the object in its former folder.
 func ImportedObjects(s *fsm.State, p Principal, identifier string) (found []*fsm.Key) {
 	if identifier == "" || strings.Contains(identifier, "/") {
 		return nil
 	}
-	for _, folder := range Folders(s, p, fsm.ReadKey) {
+	bySeniority := func(a, b folderRank) int { return cmp.Compare(a.seniority, b.seniority) }
+	for _, folders := range groupFolders(clientOf(s, p).ranks([]fsm.Action{fsm.ReadKey}), bySeniority) {
+		if found = importedIn(s, p, folders, identifier); len(found) > 0 {
+			break
+		}
+	}
+	return found
+}
+
+func importedIn(s *fsm.State, p Principal, folders []fsm.Scope, identifier string) (found []*fsm.Key) {
+	for _, folder := range folders {
 		for _, k := range s.ImportedObjects(folder, identifier) {
 			known := slices.ContainsFunc(found, func(have *fsm.Key) bool { return have.Name == k.Name }) // folders may be nested
 			if !known && Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: k}) == nil {

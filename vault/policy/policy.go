@@ -72,7 +72,7 @@ func (p Principal) SecondFactor(s *fsm.State) bool {
 
 // Asks is the question whether he may do something.
 func (p Principal) Asks(s *fsm.State, d *fsm.Deed, on fsm.Resource) Question {
-	return Question{ID: p.ID, Groups: p.Groups, Call: p.Call, Factor: p.SecondFactor(s), Deed: d, On: on}
+	return Question{ID: p.ID, Groups: p.GroupsIn(s), Call: p.Call, Factor: p.SecondFactor(s), Deed: d, On: on}
 }
 
 // Names is a set of names in one text, sorted, a line for each: permissions are remembered by whom they are for, so a Principal can be compared.
@@ -104,10 +104,10 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 	if err != nil {
 		return false, err
 	}
-	d := a.Deed()
 	if on.Key != nil {
 		on.Name = on.Key.Name
 	}
+	d := rightFor(s, p, a, on)
 	switch {
 	case p.ByToken() && d.Has(fsm.Admits):
 		return false, fmt.Errorf("%w: an API token cannot give anyone access; call with a certificate", ErrDenied)
@@ -124,7 +124,8 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 		answer := q.Ask(s, nil)
 		switch conditional = conditional || answer.Conditional; {
 		case answer.denied != nil:
-			return false, fmt.Errorf("%w: deny %s forbids it (%s)", ErrNotUser, answer.denied.ID(), answer.denied.Rule)
+			return false, fmt.Errorf("%w: deny %s forbids it (%s)%s",
+				ErrNotUser, answer.denied.ID(), answer.denied.Rule, q.WhyPresumed(answer.denied))
 		case !answer.Allowed && answer.wantsFactor:
 			return false, fmt.Errorf("%w: your grant needs a second factor: %s", ErrDenied, fsm.ShowFactor)
 		case !answer.Allowed:
@@ -299,9 +300,6 @@ func identify(s *fsm.State, p Principal) (fsm.Role, error) {
 	if a := s.Foreign().Vouching(p.ID); a != nil { // at feature level 1 a denial in another case ends no session
 		if d, denied := a.DeniesAlike(strings.TrimPrefix(p.ID.Name(), a.Name+"/")); denied {
 			return "", fmt.Errorf("%w: %s was denied at index %d; ask an administrator", ErrRevoked, fsm.WhoOf(p.ID), d.Index)
-		}
-		if rec.Session().GroupsUnknown && s.Access().DeniesGroupOf(a.Name) {
-			return "", fmt.Errorf("%w: %s", ErrUnauthenticated, a.UnknownGroups())
 		}
 	}
 	return rec.Role, nil

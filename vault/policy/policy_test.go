@@ -129,6 +129,9 @@ ByItself        -             -       -    -
 			}
 			for i, p := range callers {
 				cell := cells[i+1]
+				if d.Action == fsm.ReadKeyUses { // no role has it: overseers read the same records with usage.list
+					cell = "-"
+				}
 				for what, c := range map[string]struct {
 					on  fsm.Resource
 					may bool

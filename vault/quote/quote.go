@@ -19,7 +19,25 @@ func Printable(s string) string {
 }
 
 // Line is Printable in one line, with one blank for each run of white space: with more, a text could pass for columns.
-func Line(s string) string { return Printable(strings.Join(strings.FieldsFunc(s, blank), " ")) }
+func Line(s string) string {
+	if isPlainLine(s) {
+		return s
+	}
+	return Printable(strings.Join(strings.FieldsFunc(s, blank), " "))
+}
+
+// isPlainLine reports whether a text consists of printable ASCII words with single spaces between them. Nearly every cell of a long
+// report does, and Unicode's tables are slow.
+func isPlainLine(s string) bool {
+	previous := byte(' ')
+	for _, c := range []byte(s) {
+		if c < ' ' || c > '~' || (c == ' ' && previous == ' ') {
+			return false
+		}
+		previous = c
+	}
+	return previous != ' '
+}
 
 // blank also takes the letters and signs that have no ink.
 func blank(r rune) bool {

@@ -42,3 +42,15 @@ func FuzzNoLineLikeOurs(f *testing.F) {
 		}
 	})
 }
+
+// A leading tab disappears from the result, but keeps the text from the shortcut for ASCII.
+func FuzzPlainLinesFollowTheSameRules(f *testing.F) {
+	for _, text := range []string{"", " ", "a b", " a", "a ", "a  b", "a\tb", "~\x7f", "\x1f", "\xff", "a\u2800b"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if got, want := quote.Line(text), quote.Line("\t"+text); got != want {
+			t.Errorf("%q became %q, want %q", text, got, want)
+		}
+	})
+}

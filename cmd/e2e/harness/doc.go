@@ -5,6 +5,7 @@
 //   - [Start] and [StartLogged] run a [Process] in the background.
 //   - [Send] signals a process that another one started, such as a node of `conclave dev`.
 //   - [Poll] and [Eventually] wait for a condition.
+//   - [Clock] lets days or years pass for the program.
 //
 // The kernel kills every process that this package starts when the calling program dies. Every wait has a time limit.
 //

@@ -3,7 +3,6 @@ package autobackup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"strings"
 	"sync"
@@ -30,7 +29,7 @@ func Increment(backup string) string {
 	return strings.TrimSuffix(backup, backupSuffix) + incrementSuffix
 }
 
-// increments is what a schedule knows of the changes that are newer than its last backup. Schedule.mu guards all but writing.
+// increments is what a schedule knows of the changes that are newer than its last backup. Schedule.mu guards all but reading.
 type increments struct {
 	looked  time.Time // when the log was last read; the node cannot have been late with a new event before
 	backlog backlog
@@ -40,7 +39,7 @@ type increments struct {
 	wake      chan struct{} // wakes the loop for backups
 	rebased   chan struct{} // wakes the loop for increments
 
-	writing sync.Mutex // held while one is written, which may hang longer than it is waited for
+	reading sync.Mutex // held while the backlog is brought up to date
 }
 
 // backlog sums up the events of the lifecycle log that the last backup and its increment lack.
@@ -78,15 +77,14 @@ func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 	if _, mastered := state.Master(); !mastered {
 		return
 	}
-	if last.Increment != 0 && !s.place.has(Increment(last.Name)) { // somebody removed it
-		last.Increment, last.IncrementTime = 0, time.Time{}
+	if last.Increment != 0 && !s.place.has(ctx, Increment(last.Name)) { // somebody removed it
 		s.mu.Lock()
 		s.last.Increment, s.last.IncrementIndex, s.last.IncrementTime = 0, 0, time.Time{}
 		s.mu.Unlock()
 	}
 	var err error
 	switch {
-	case !s.noticeChanges(ctx, from, last):
+	case !s.noticeChanges(ctx, from):
 	case last.base == nil || last.Shares != dealing(state): // this process has written no backup that the present shares open
 		s.askForFull()
 	default:
@@ -105,9 +103,20 @@ func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 	}
 }
 
+// watchLog keeps Unsaved current from the log and the clock alone. It has a loop of its own, because the others may
+// be waiting for the destination.
+func (s *Schedule) watchLog(ctx context.Context, from Source) {
+	if _, mastered := from.State().Master(); mastered {
+		s.noticeChanges(ctx, from)
+	}
+}
+
 // noticeChanges adds the new events to the backlog, and reports whether an increment is due. It is if the log cannot be read.
-func (s *Schedule) noticeChanges(ctx context.Context, from Source, last saved) bool {
+func (s *Schedule) noticeChanges(ctx context.Context, from Source) bool {
+	s.fresh.reading.Lock()
+	defer s.fresh.reading.Unlock()
 	b, now := s.pending(), s.now()
+	last := s.latest() // if a file was saved since the line above, unsaved discards b
 	err := from.EachEvent(ctx, b.next, from.State().Tree().Size, func(e fsm.Event) {
 		b.next = e.Leaf + 1
 		b.routine = b.routine || e.Urgency() == fsm.Routine
@@ -158,18 +167,12 @@ func (s *Schedule) increment(ctx context.Context, from Source, last saved) error
 	var m backup.Manifest
 	var size counter
 	factors := from.State().Factors().Confirmed()
-	err := patiently(ctx, func() error {
-		if !s.fresh.writing.TryLock() {
-			return errors.New("the previous attempt still hangs")
-		}
-		defer s.fresh.writing.Unlock()
-		if _, err := s.mounted(); err != nil {
-			return err
-		}
-		return s.place.put(ctx, Increment(last.Name), func(ctx context.Context, w io.Writer) (err error) {
-			m, err = from.SaveIncrement(ctx, io.MultiWriter(w, &size), last.base)
-			return err
-		})
+	if _, err := s.mounted(ctx); err != nil {
+		return err
+	}
+	err := s.place.put(ctx, Increment(last.Name), func(ctx context.Context, w io.Writer) (err error) {
+		m, err = from.SaveIncrement(ctx, io.MultiWriter(w, &size), last.base)
+		return err
 	})
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
@@ -27,9 +28,13 @@ const programTime = 6 * time.Hour
 // environment is what the node was started with. Settings of its HSM's module come in later, and are nobody else's.
 var environment = os.Environ()
 
-func (c command) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) (err error) {
+func (c command) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error {
 	ctx, cancel := context.WithTimeout(ctx, programTime)
 	defer cancel()
+	return stall.Program(ctx, c.args[0], func() error { return c.run(ctx, name, write) })
+}
+
+func (c command) run(ctx context.Context, name string, write func(context.Context, io.Writer) error) (err error) {
 	in, err := newSpool(c.spool)
 	if err != nil {
 		return fmt.Errorf("making the input of backup.command: %w", err)
@@ -64,8 +69,8 @@ func (c command) put(ctx context.Context, name string, write func(context.Contex
 	return nil
 }
 
-func (command) has(string) bool                       { return true }
-func (command) keep(int, time.Duration, string) error { return nil }
+func (command) has(context.Context, string) bool                       { return true }
+func (command) keep(context.Context, int, time.Duration, string) error { return nil }
 
 // tail is the end of what a program said.
 type tail struct{ kept bytes.Buffer }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -61,8 +62,7 @@ type Schedule struct {
 	lacking string // why the latest restrictions are not beside it
 	fresh   increments
 
-	again time.Time  // no backup before; that loop's alone
-	small sync.Mutex // held while restrictions are written, which may hang longer than they are waited for
+	again time.Time // no backup before; that loop's alone
 }
 
 // saved is a backup that was made and, where that is possible, verified.
@@ -99,9 +99,9 @@ type place interface {
 	// put has write write a new file of this name.
 	put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error
 	// has reports whether a backup is still there, as far as that can be known.
-	has(name string) bool
+	has(ctx context.Context, name string) bool
 	// keep removes all but some, of which the newest one is named: a clock that was ahead gave others later names.
-	keep(n int, every time.Duration, newest string) error
+	keep(ctx context.Context, n int, every time.Duration, newest string) error
 }
 
 // NewSchedule makes a schedule, and starts nothing. notes is a file in the node's data directory.
@@ -131,7 +131,7 @@ func (s *Schedule) Needed() uint64 { return s.latest().Events }
 
 // Run saves what is due until ctx ends. What takes rights away does not wait for a large backup that is under way.
 func (s *Schedule) Run(ctx context.Context, from Source) error {
-	s.remember()
+	s.remember(ctx)
 	g, ctx := errgroup.WithContext(ctx)
 	repeat := func(look func(context.Context, Source), wake <-chan struct{}) {
 		g.Go(func() error {
@@ -149,11 +149,12 @@ func (s *Schedule) Run(ctx context.Context, from Source) error {
 	repeat(s.saveBackup, s.fresh.wake)
 	repeat(s.saveRestrictions, nil)
 	repeat(s.saveIncrement, s.fresh.rebased)
+	repeat(s.watchLog, nil)
 	return g.Wait()
 }
 
 // remember reads what an earlier process noted. Without notes, or the backup, the next one is due now.
-func (s *Schedule) remember() {
+func (s *Schedule) remember(ctx context.Context) {
 	text, err := os.ReadFile(s.notes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -166,9 +167,11 @@ func (s *Schedule) remember() {
 		s.log.Warn("the time of the last backup is unknown, so a backup starts now", "err", err)
 		return
 	}
-	if !s.place.has(last.Name) {
+	if !s.place.has(ctx, last.Name) {
 		last = saved{Mounted: last.Mounted}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.last = last
 }
 
@@ -193,7 +196,7 @@ func (s *Schedule) note(change func(last *saved)) error {
 
 func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	now, last, state := s.now(), s.latest(), from.State()
-	if last.Name != "" && !s.place.has(last.Name) { // somebody removed it, or the disk is away: there is none to speak of
+	if last.Name != "" && !s.place.has(ctx, last.Name) { // somebody removed it, or the disk is away: there is none to speak of
 		last = saved{Mounted: last.Mounted}
 		s.mu.Lock()
 		s.last = last
@@ -225,7 +228,7 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 	if err != nil {
 		return
 	}
-	if err := s.place.keep(s.cfg.Keep, s.cfg.Every, fresh.Name); err != nil {
+	if err := s.place.keep(ctx, s.cfg.Keep, s.cfg.Every, fresh.Name); err != nil {
 		s.log.Warn("old backups could not be removed", "err", err)
 	}
 }
@@ -234,7 +237,8 @@ func (s *Schedule) saveRestrictions(ctx context.Context, from Source) {
 	last, newest := s.latest(), from.State().Barriers().LastRestriction()
 	// The file also follows each increment, written or not, because it is what shows that an increment is missing or stale.
 	changed := max(last.Increment, s.pending().administrative)
-	due := newest > last.Restriction || changed > last.Restrictions || last.Restrictions != 0 && !s.place.has(Restrictions(last.Name))
+	due := newest > last.Restriction || changed > last.Restrictions ||
+		(last.Restrictions != 0 && !s.place.has(ctx, Restrictions(last.Name)))
 	// Under another master the file would not open with its backup, and would replace one that does.
 	rotated := last.Generation != 0 && last.Generation != from.State().Cluster().MasterGeneration
 	if last.Name == "" || !due || rotated { // a new backup may have what could not be saved beside the one before
@@ -322,18 +326,17 @@ func prefix(node string, cluster fsm.Cluster) string {
 func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*saved, error) {
 	fresh := &saved{Name: prefix(s.node, from.State().Cluster()) + now.UTC().Format(stampLayout) + backupSuffix, Time: now, Restriction: from.State().Barriers().LastRestriction()} // it may have later ones
 	fresh.Factors = from.State().Factors().Confirmed()
-	return fresh, patiently(ctx, func() (err error) {
-		if fresh.Mounted, err = s.mounted(); err != nil {
-			return err
+	var err error
+	if fresh.Mounted, err = s.mounted(ctx); err != nil {
+		return nil, err
+	}
+	return fresh, s.place.put(ctx, fresh.Name, func(ctx context.Context, w io.Writer) error {
+		m, base, err := from.SaveBase(ctx, io.MultiWriter(w, &fresh.size))
+		fresh.Index, fresh.Events, fresh.base = m.Index, m.Log.Size, base
+		if err == nil {
+			fresh.Shares, fresh.Generation = m.Roster().Dealing, m.Master.Generation
 		}
-		return s.place.put(ctx, fresh.Name, func(ctx context.Context, w io.Writer) error {
-			m, base, err := from.SaveBase(ctx, io.MultiWriter(w, &fresh.size))
-			fresh.Index, fresh.Events, fresh.base = m.Index, m.Log.Size, base
-			if err == nil {
-				fresh.Shares, fresh.Generation = m.Roster().Dealing, m.Master.Generation
-			}
-			return err
-		})
+		return err
 	})
 }
 
@@ -341,29 +344,23 @@ func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*sav
 func (s *Schedule) restrictions(ctx context.Context, from Source, last saved) error {
 	ctx, cancel := context.WithTimeout(ctx, smallTime)
 	defer cancel()
-	return patiently(ctx, func() error {
-		if !s.small.TryLock() {
-			return errors.New("the previous attempt still hangs")
-		}
-		defer s.small.Unlock()
-		if _, err := s.mounted(); err != nil {
-			return err
-		}
-		return s.place.put(ctx, Restrictions(last.Name), func(ctx context.Context, w io.Writer) error {
-			_, err := from.SaveRestrictions(ctx, w, last.Events)
-			return err
-		})
+	if _, err := s.mounted(ctx); err != nil {
+		return err
+	}
+	return s.place.put(ctx, Restrictions(last.Name), func(ctx context.Context, w io.Writer) error {
+		_, err := from.SaveRestrictions(ctx, w, last.Events)
+		return err
 	})
 }
 
 // mounted returns the directory if it is on another file system than the node's data. If it was when the last backup was saved there, and is not now, that is an
 // error: an empty mount point looks like any directory, and what is saved in it is lost with the node.
-func (s *Schedule) mounted() (string, error) {
+func (s *Schedule) mounted(ctx context.Context) (string, error) {
 	dir := filepath.Clean(s.cfg.Directory)
 	if s.cfg.Directory == "" {
 		return "", nil
 	}
-	there, err := s.device(dir)
+	there, err := stall.Read(ctx, s.cfg.Directory, s.device)
 	if err != nil {
 		return "", err
 	}
@@ -389,53 +386,42 @@ func device(path string) (uint64, error) {
 	return inode.Device, nil
 }
 
-// patience is how long a node that stops waits for a backup to notice.
-const patience = 5 * time.Second
-
-// patiently waits for do, but not for ever once ctx has ended: nothing cancels a write to a network disk that does not answer, and it must not keep a node from
-// stopping. What is left to itself then ends with the process.
-func patiently(ctx context.Context, do func() error) error {
-	done := make(chan error, 1)
-	go func() { done <- do() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(patience):
-		return ctx.Err()
-	}
-}
-
 // directory is a folder, on this machine or a mounted one. Several nodes may share it.
 type directory string
 
 func (d directory) put(ctx context.Context, name string, write func(context.Context, io.Writer) error) error {
 	path := filepath.Join(string(d), name)
-	if err := wholefile.Place(path, func(w io.Writer) error { return write(ctx, w) }); err != nil {
-		return err
-	}
-	f, err := backup.Open(path) // what the disk gives back
-	if err != nil {
-		return errors.Join(err, os.Remove(path))
-	}
-	return f.Close()
+	return stall.Write(ctx, string(d), func(p *stall.Progress) error {
+		produce := func(w io.Writer) error { return write(ctx, w) }
+		if err := wholefile.Place(path, func(w io.Writer) error { return p.Stream(w, produce) }); err != nil {
+			return err
+		}
+		f, err := backup.Open(path) // what the disk gives back
+		if err != nil {
+			return errors.Join(err, os.Remove(path))
+		}
+		return f.Close()
+	})
 }
 
-func (d directory) has(name string) bool {
-	if _, err := os.Stat(string(d)); err != nil {
-		return true // nobody knows
-	}
-	_, err := os.Stat(filepath.Join(string(d), name))
-	return !errors.Is(err, fs.ErrNotExist)
+func (d directory) has(ctx context.Context, name string) bool {
+	missing, err := stall.Read(ctx, string(d), func(dir string) (bool, error) {
+		if _, err := os.Stat(dir); err != nil {
+			return false, err
+		}
+		_, err := os.Stat(filepath.Join(dir, name))
+		return errors.Is(err, fs.ErrNotExist), nil
+	})
+	return err != nil || !missing // without the directory, nobody knows
 }
 
-// keep removes the surplus backups of this node with what lies beside them, and drafts that a crash left.
+func (d directory) keep(ctx context.Context, n int, every time.Duration, newest string) error {
+	return stall.Write(ctx, string(d), func(*stall.Progress) error { return d.prune(n, every, newest) })
+}
+
+// prune removes the surplus backups of this node with what lies beside them, and drafts that a crash left.
 // Names of the future stay and do not count: either their clock was ahead, or this one is behind.
-func (d directory) keep(n int, every time.Duration, newest string) error {
+func (d directory) prune(n int, every time.Duration, newest string) error {
 	prefix := newest[:len(newest)-len(stampLayout+backupSuffix)]
 	entries, err := os.ReadDir(string(d))
 	if err != nil {

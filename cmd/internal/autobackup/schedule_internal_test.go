@@ -47,7 +47,7 @@ func newRig(t *testing.T, cfg config.Backup) *rig {
 func (r *rig) start(cfg config.Backup) {
 	r.Schedule = NewSchedule(cfg, "n1", r.notes, slog.New(slog.DiscardHandler))
 	r.now = func() time.Time { return r.clock }
-	r.remember()
+	r.remember(r.t.Context())
 }
 
 func (r *rig) after(d time.Duration) {
@@ -346,7 +346,7 @@ func TestBackupsOfTheFuturePushNoneOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := directory(dir).keep(3, 24*time.Hour, name(0)); err != nil {
+	if err := directory(dir).keep(t.Context(), 3, 24*time.Hour, name(0)); err != nil {
 		t.Fatal(err)
 	}
 	for _, day := range days {

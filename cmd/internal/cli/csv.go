@@ -11,13 +11,18 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 )
 
-// CSVFlag gives a command the flag --csv. Call it after anything else that sets PreRunE.
+// CSVFlag gives a command the flags --csv and --mark-text. Call it after anything else that sets PreRunE.
 func CSVFlag(e *Env, c *cobra.Command, into *bool, usage string) {
 	c.Flags().BoolVar(into, "csv", false, usage)
+	c.Flags().BoolVar(&e.Flags.markText, "mark-text", false,
+		"with --csv: put an apostrophe before any text that a spreadsheet would convert, such as the name 1e5")
 	earlier := c.PreRunE
 	c.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if *into && e.Structured() {
 			return BadArgument("--csv cannot be combined with -o json, -o yaml or --field", "")
+		}
+		if e.Flags.markText && !*into {
+			return BadArgument("--mark-text needs --csv", "")
 		}
 		if earlier != nil {
 			return earlier(cmd, args)
@@ -28,6 +33,9 @@ func CSVFlag(e *Env, c *cobra.Command, into *bool, usage string) {
 
 // WriteCSV prints a page of rows.
 func WriteCSV[T any](e *Env, w *sheet.Writer[T], rows []T) error {
+	if e.Flags.markText {
+		w.MarkText()
+	}
 	var b strings.Builder
 	if err := w.Write(&b, rows); err != nil {
 		return err

@@ -63,6 +63,7 @@ type globals struct {
 	Yes                     bool
 	noPager                 bool
 	colour                  string
+	markText                bool // of the commands that have --csv
 }
 
 func (e *Env) globalFlags(f *pflag.FlagSet) {

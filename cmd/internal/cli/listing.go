@@ -17,7 +17,7 @@ type Listing struct {
 	of    Layout
 	csv   bool
 	sheet *sheet.Writer[Object]
-	table *Table
+	table *foldedTable
 	begun bool
 	kept  []any
 }
@@ -69,9 +69,9 @@ func (l *Listing) add(rows []Object) error {
 		}
 	case len(rows) > 0:
 		if l.table == nil {
-			l.table = l.env.Look().Table(l.of)
+			l.table = &foldedTable{table: l.env.Look().Table(l.of)}
 		}
-		b.WriteString(l.table.Add(rows))
+		b.WriteString(l.table.add(rows))
 	}
 	return l.env.WriteText(b.String())
 }
@@ -105,9 +105,6 @@ func (l *Listing) End(rest any, notes []string) error {
 	}
 	for _, note := range notes {
 		l.env.Say("%s", OneLine(note))
-	}
-	if l.table != nil && l.table.cut {
-		l.env.Say("rows were cut to fit the terminal; -o wide and --csv show everything")
 	}
 	return err
 }

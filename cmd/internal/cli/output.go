@@ -86,6 +86,7 @@ func brief(answer any, o Object) Object {
 	switch answer := answer.(type) {
 	case *vaultpb.KeyReply:
 		hidden = map[string]bool{"id": true, "still_admitted": true, "warnings": true} // the last two are said on stderr
+		o = o.Without("steps", "rolls_over").With("next_step", advice.Standing(answer.GetKey()))
 	case *vaultpb.IssuerReply:
 		hidden = map[string]bool{"warnings": true} // they are said on stderr
 	case *vaultpb.StatusReply: // what matters of these is said as a warning
@@ -107,6 +108,8 @@ func brief(answer any, o Object) Object {
 			if object, ok := m.Value.(Object); ok {
 				o[i] = member{"kmip_object", Phrase{handedOut(object) + ";", "clients see it as", object.Get("state")}}
 			}
+		case "auto_renew":
+			o[i].Value = standingOrder(m.Value)
 		case "budget":
 			o[i] = member{"usage_limit", usageLimit(m.Value)}
 		}
@@ -387,17 +390,24 @@ func (e *Env) next(cmd *cobra.Command, err error) string {
 		return "conclave login"
 	}
 	if kind.Of(err) == kind.Unauthenticated && e.selected.name != "" {
-		return "check the credentials of context " + e.selected.name + " with: conclave context list -o wide; if it has none: conclave login"
+		check := "check the credentials of context " + e.selected.name + " with: conclave context list -o wide; "
+		if e.HasToken() {
+			return check + refusedToken
+		}
+		return e.previousPair(err) + check + "if it has none: conclave login"
 	}
 	if kind.Of(err) == kind.Unauthenticated && e.HasToken() {
-		return "you called with an API token (CONCLAVE_TOKEN_FILE, CONCLAVE_TOKEN); an administrator can check its restrictions with: " +
-			"conclave token list -o wide"
+		return "you called with an API token (CONCLAVE_TOKEN_FILE, CONCLAVE_TOKEN); " + refusedToken
 	}
 	if try := remedies[kind.Of(err)]; try != cmd.CommandPath() {
-		return try
+		return e.previousPair(err) + try
 	}
 	return "on a node's machine: conclave health --config FILE   (shows which nodes are missing)"
 }
+
+// refusedToken covers every cause, because only the text of a node's error tells them apart.
+const refusedToken = "if the token has expired, an administrator can renew it (conclave token renew ID) or replace it " +
+	"(conclave token create --returning); otherwise they can check it with: conclave token list -o wide"
 
 // remedies are what usually helps. A kind without one has none that fits all its errors, which say themselves what helps: conflicts, denials.
 var remedies = map[kind.Kind]string{

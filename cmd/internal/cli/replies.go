@@ -20,10 +20,18 @@ var (
 		ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies", "key_type"),
 	}
 	IssuerTable = Layout{
-		[]Column{At("name"), At("issues"), {"ENDS", EndOf("not_after")}, At("url"), At("imported")},
-		ColumnsOf("name", "issues", "version", "not_after", "url", "imported"),
+		[]Column{At("name"), At("issues"), {"ENDS", endOfIssuer}, At("url"), At("imported")},
+		ColumnsOf("name", "issues", "version", "not_after", "url", "imported", "stopped"),
 	}
 )
+
+// endOfIssuer shows no date for a CA that has stopped, because a date in the future would look healthy.
+func endOfIssuer(o Object) any { // any: as in Column
+	if why, _ := o.Get("stopped").(string); why != "" {
+		return "cannot issue"
+	}
+	return EndOf("not_after")(o)
+}
 
 var effectTable = Layout{ColumnsOf("key", "version", "control", "why"), ColumnsOf("key", "version", "control", "why")}
 
@@ -111,9 +119,11 @@ func handedOut(object Object) string {
 }
 
 var versionTable = Layout{
-	[]Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"), {"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason")},
+	[]Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
+		{"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason"),
+		{"DATA", finishOf}},
 	append([]Column{At("version"), {"STATE", stateOf}}, append(ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
-		Column{"PLANNED", planned})...),
+		Column{"PLANNED", planned}, Column{"DATA", finishOf})...),
 }
 
 var copyTable = Layout{
@@ -153,6 +163,9 @@ func NextDate(o Object) any {
 		return "waits for an officer"
 	}
 	for _, date := range [][2]string{{"destroyed", "destroy_at"}, {"active", "activate_at"}, {"deactivated", "originator_period_ends_at"}} {
+		if date[1] == "activate_at" && o.Get("state") != "pre-active" { // a compromised version keeps its date
+			continue
+		}
 		if v := o.Get(date[1]); v != nil {
 			return Phrase{date[0], v}
 		}
@@ -180,6 +193,20 @@ func stateOf(o Object) any {
 		return TextOf(o.Get("state")) + ", with override"
 	}
 	return o.Get("state")
+}
+
+// finishOf is what has been stated about a version's data. It returns any as every Column does.
+func finishOf(version Object) any {
+	f, _ := version.Get("finish").(Object)
+	switch {
+	case f.Get("finished") == true:
+		return "finished (" + TextOf(f.Get("statement")) + ")"
+	case f.Get("at") != nil:
+		return Phrase{"finishes", f.Get("at")}
+	case f.Get("withdrawn_at") != nil:
+		return "sign-off withdrawn (" + TextOf(f.Get("withdrawn_for")) + ")"
+	}
+	return Blank{}
 }
 
 // planned are the dates ahead of a version.

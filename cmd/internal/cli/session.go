@@ -70,7 +70,8 @@ func (e *Env) warnOfEnd(pair tls.Certificate, ca []byte) {
 	switch {
 	case left <= 0:
 		e.Say("warning: your certificate expired on %s; ask an administrator for a new one (conclave client-cert issue); if no administrator is "+
-			"left, the custodians can appoint one (conclave ceremony appoint)", plain.Stamp(leaf.NotAfter))
+			"left, the custodians can appoint one (conclave ceremony appoint); if you are an approver, see conclave help approvers-expired",
+			plain.Stamp(leaf.NotAfter))
 	case left < min(warnBefore, leaf.NotAfter.Sub(leaf.NotBefore)/3):
 		e.Say("warning: your certificate expires on %s, in %s; renew it with: conclave client-cert renew", plain.Stamp(leaf.NotAfter),
 			plain.Roughly(left))

@@ -155,7 +155,6 @@ type Table struct {
 	columns []Column
 	Widths  []int
 	headed  bool
-	cut     bool // a line was too long for the terminal
 }
 
 func (l Look) Table(of Layout) *Table { return l.TableOf(l.columns(of)) }
@@ -214,7 +213,6 @@ func (t *Table) padded(line []string) string {
 	start, end := 0, 0
 	for i, text := range line {
 		if t.width > 0 && start+1 >= t.width {
-			t.cut = true
 			if end < t.width { // a column that is left out must not look like one that is not there
 				return strings.TrimRight(b.String(), " ") + "…\n"
 			}
@@ -222,7 +220,7 @@ func (t *Table) padded(line []string) string {
 		}
 		n := utf8.RuneCountInString(text)
 		if t.width > 0 && start+n > t.width {
-			text, t.cut = string([]rune(text)[:t.width-start-1])+"…", true
+			text = string([]rune(text)[:t.width-start-1]) + "…"
 		}
 		b.WriteString(t.tinted(t.columns[i].Title, text) + strings.Repeat(" ", t.Widths[i]-n+2))
 		start, end = start+t.Widths[i]+2, start+n

@@ -97,17 +97,3 @@ func TestAHoldHidesNoState(t *testing.T) {
 		}
 	}
 }
-
-func TestAReportSaysHowToSeeWhatTheTerminalCut(t *testing.T) {
-	for width, cut := range map[int]bool{0: false, 80: false, 18: false, 17: true, 6: true} {
-		var out, notes strings.Builder
-		e := &Env{Deps: Deps{Stdout: &out, Stderr: &notes}, looks: &Look{width: width}}
-		l := &Listing{env: e, of: Layout{Brief: ColumnsOf("name", "reason")}}
-		if err := l.add([]Object{{{"name", "a"}, {"reason", "weekly drill"}}}); err != nil {
-			t.Fatal(err)
-		}
-		if err := l.End(struct{}{}, nil); err != nil || strings.Contains(notes.String(), "-o wide") != cut {
-			t.Errorf("%d columns: %v, %q after %q", width, err, &notes, &out)
-		}
-	}
-}

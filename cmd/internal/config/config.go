@@ -369,6 +369,22 @@ func (c *Config) paths() []*string {
 	return slices.Concat(paths, c.siemPaths(), c.HSM.Soft.paths())
 }
 
+// ExternalPaths returns the files, directories and programs that the settings name, other than the data directory and
+// the PKCS #11 modules. Any of them may be on a mount that hangs: see package stall.
+func (c Config) ExternalPaths() (all []string) {
+	for _, p := range c.paths() {
+		if *p != "" && p != &c.DataDir {
+			all = append(all, *p)
+		}
+	}
+	for _, command := range [][]string{c.Backup.Command, c.Archive.Write, c.Archive.Read} {
+		if len(command) > 0 {
+			all = append(all, command[0])
+		}
+	}
+	return all
+}
+
 func (c Config) relativeTo(dir string) (Config, error) {
 	dir, err := filepath.Abs(dir)
 	for _, p := range c.paths() {

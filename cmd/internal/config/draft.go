@@ -17,6 +17,10 @@ type Draft struct {
 	APINames                    []string
 	// Module and Token select a PKCS #11 token. Both are empty for the embedded one.
 	Module, Token string
+	// TPM is the path of a TPM that seals the embedded token. It may be empty.
+	TPM string
+	// ChatURLFile holds the URL of a chat webhook for alerts. It may be empty.
+	ChatURLFile string
 	// Seal is the seal mode. If it is empty, the file leaves the default.
 	Seal string
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -41,7 +42,9 @@ func (p PIN) Read() ([]byte, error) {
 func (p PIN) read() ([]byte, error) {
 	switch {
 	case p.File != "":
-		return wholefile.ReadPrivate(p.File, maxPIN)
+		return stall.Read(context.Background(), p.File, func(path string) ([]byte, error) {
+			return wholefile.ReadPrivate(path, maxPIN)
+		})
 	case p.FD != nil:
 		f := os.NewFile(uintptr(*p.FD), "pin")
 		if f == nil {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
@@ -33,6 +34,8 @@ type Webhook struct {
 	Key string `yaml:"key"`
 	// Uses lists the classes whose key uses are sent. Default: all. An empty list sends none.
 	Uses []string `yaml:"uses"`
+	// MinSeverity is the least severity of the alerts that are sent: notice (the default), warning or critical.
+	MinSeverity string `yaml:"min_severity"`
 }
 
 // Files is a receiver on this machine: files that are rotated.
@@ -49,6 +52,8 @@ type Files struct {
 	Keep int `yaml:"keep"`
 	// Uses lists the classes whose key uses are sent. Default: all. An empty list sends none.
 	Uses []string `yaml:"uses"`
+	// MinSeverity is the least severity of the alerts that are sent: notice (the default), warning or critical.
+	MinSeverity string `yaml:"min_severity"`
 }
 
 const (
@@ -60,7 +65,7 @@ const (
 
 // validate does not repeat the URL, which may be a secret.
 func (w Webhook) validate(field string) error {
-	var errs []error
+	errs := []error{minSeverity(field, w.MinSeverity)}
 	switch u, err := url.Parse(w.URL); {
 	case (w.URL == "") == (w.URLFile == ""):
 		errs = append(errs, fmt.Errorf("%s: give either url or url_file", field))
@@ -83,7 +88,7 @@ func (w Webhook) validate(field string) error {
 }
 
 func (f Files) validate(field string) error {
-	errs := []error{required(field+".directory", f.Directory)}
+	errs := []error{required(field+".directory", f.Directory), minSeverity(field, f.MinSeverity)}
 	if f.Format != "" {
 		errs = append(errs, oneOf(field+".format", f.Format, FormatOCSF, FormatSyslog))
 	}
@@ -94,6 +99,14 @@ func (f Files) validate(field string) error {
 		errs = append(errs, fmt.Errorf("%s.keep: %d; use 2 to %d, or leave it out for %d", field, f.Keep, maxFiles, DefaultFiles))
 	}
 	return errors.Join(errs...)
+}
+
+// minSeverity checks the setting that all kinds of receiver have.
+func minSeverity(receiver, severity string) error {
+	if severity == "" {
+		return nil
+	}
+	return oneOf(receiver+".min_severity", severity, feed.Severities...)
 }
 
 // validateSIEM checks webhooks and files. They share their names and their number with the syslog receivers.

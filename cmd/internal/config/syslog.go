@@ -24,6 +24,8 @@ type Syslog struct {
 	Key string `yaml:"key"`
 	// Uses lists the classes whose key uses are sent. Default: all. An empty list sends none.
 	Uses []string `yaml:"uses"`
+	// MinSeverity is the least severity of the alerts that are sent: notice (the default), warning or critical.
+	MinSeverity string `yaml:"min_severity"`
 	// Settle is how long the receiver may take to store what it has read. Default: 10s.
 	Settle time.Duration `yaml:"settle"`
 }
@@ -47,7 +49,7 @@ func receivers(all []Syslog) error {
 	var errs []error
 	for i, s := range all {
 		field := fmt.Sprintf("syslog[%d]", i)
-		errs = append(errs, callable(field+".address", s.Address), required(field+".ca", s.CA))
+		errs = append(errs, callable(field+".address", s.Address), required(field+".ca", s.CA), minSeverity(field, s.MinSeverity))
 		if !receiverName.MatchString(s.Name) || slices.ContainsFunc(all[:i], func(o Syslog) bool { return o.Name == s.Name }) {
 			errs = append(errs, fmt.Errorf("%s.name: %q; give each receiver its own name, of up to 32 lower-case letters, digits and hyphens",
 				field, s.Name))

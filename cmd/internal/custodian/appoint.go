@@ -24,7 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-// Candidate is who is to be an administrator: the name and key of a certificate request.
+// Candidate is who is to be an administrator or an approver: the name and key of a certificate request.
 type Candidate struct {
 	Name string
 	CSR  []byte // DER
@@ -39,7 +39,7 @@ type Candidate struct {
 func ReadCandidate(text []byte) (Candidate, error) {
 	der, err := textfile.Request(text)
 	if err != nil {
-		return Candidate{}, fmt.Errorf("not a certificate request (%w); the new administrator can create one with: conclave client-cert "+
+		return Candidate{}, fmt.Errorf("not a certificate request (%w); the person to be appointed can create one with: conclave client-cert "+
 			"request", err)
 	}
 	r, err := pki.ParseRequest(der)
@@ -60,7 +60,13 @@ func (who Candidate) Compare(file, fingerprint string) error {
 
 // Certificate returns the certificate of a completed appointment, if it is for the candidate's key.
 func (who Candidate) Certificate(c *vaultpb.Ceremony) (*x509.Certificate, error) {
-	cert, err := x509.ParseCertificate(c.GetAppointment().GetCertificate())
+	der := c.GetAppointment().GetCertificate()
+	for _, r := range c.GetAppointment().GetApprovers() {
+		if r.GetRecord().GetKeySha256() == hex.EncodeToString(who.Key[:]) {
+			der = r.GetCertificate()
+		}
+	}
+	cert, err := x509.ParseCertificate(der)
 	if err != nil || sha256.Sum256(cert.RawSubjectPublicKeyInfo) != who.Key {
 		return nil, fmt.Errorf("%w: the certificate does not match the key that the custodians signed for", errors.Join(ErrShown, err))
 	}
@@ -70,12 +76,15 @@ func (who Candidate) Certificate(c *vaultpb.Ceremony) (*x509.Certificate, error)
 // Appoint signs a new administrator as each of the holders: the first opens the ceremony if none is open. An open one is signed only if it
 // appoints this candidate. The reply has the certificate as soon as as many have signed as the threshold.
 func Appoint(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder, who Candidate, o Options, say Progress) (*vaultpb.Ceremony, error) {
-	t := newTalk(api, o, say)
-	s, err := readStanding(ctx, t, holders...)
+	return appointment{talk: newTalk(api, o, say), who: who}.hold(ctx, holders)
+}
+
+func (f appointment) hold(ctx context.Context, holders []*Holder) (*vaultpb.Ceremony, error) {
+	s, err := readStanding(ctx, f.talk, holders...)
 	if err != nil {
 		return nil, err
 	}
-	f := appointment{talk: t, who: who, roster: s.current()}
+	f.roster = s.current()
 	open, err := f.agree(ctx)
 	if err == nil && open == nil {
 		open, err = f.start(ctx)
@@ -87,16 +96,25 @@ func Appoint(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holde
 		if open, err = f.sign(ctx, h, open); err != nil {
 			return nil, fmt.Errorf("custodian %s: %w", h.Name(), err)
 		}
-		say.sayf("%s signed (%d of %d)", h.Name(), len(open.GetAppointment().GetSignatures()), s.current().Threshold)
+		f.say.sayf("%s signed (%d of %d)", h.Name(), len(open.GetAppointment().GetSignatures()), s.current().Threshold)
 	}
 	return open, nil
 }
 
-// appointment signs one candidate, and nobody else.
+// appointment signs one candidate or a list of approvers, and nobody else.
 type appointment struct {
 	talk
-	who    Candidate
-	roster fsm.Roster
+	who       Candidate // with approvers, only its Life is set
+	approvers []Approver
+	roster    fsm.Roster
+}
+
+// FirstRecord is the first certificate of an appointment; nil if there is none. Any others have the same dates.
+func FirstRecord(c *vaultpb.Ceremony) *vaultpb.Certificate {
+	if approvers := c.GetAppointment().GetApprovers(); len(approvers) > 0 {
+		return approvers[0].GetRecord()
+	}
+	return c.GetAppointment().GetRecord()
 }
 
 func (f appointment) matter() matter {
@@ -146,7 +164,7 @@ func (f appointment) agree(ctx context.Context) (*vaultpb.Ceremony, error) {
 // expected reports that an appointment has the terms that this program shows and proposes when none is open.
 func (f appointment) expected(open *vaultpb.Ceremony) bool {
 	life := cmp.Or(f.who.Life, warrant.DefaultLife)
-	off := open.GetAppointment().GetRecord().GetNotAfter().AsTime().Sub(f.o.Now().Add(life))
+	off := FirstRecord(open).GetNotAfter().AsTime().Sub(f.o.Now().Add(life))
 	return open == nil || off.Abs() <= min(day, life/10)
 }
 
@@ -155,7 +173,7 @@ func (f appointment) question(open *vaultpb.Ceremony) string {
 	until := f.o.Now().Add(life)
 	signed := "nobody"
 	if open != nil {
-		record := open.GetAppointment().GetRecord()
+		record := FirstRecord(open)
 		until = record.GetNotAfter().AsTime()
 		life = until.Sub(record.GetNotBefore().AsTime())
 		signed = cmp.Or(quote.Line(strings.Join(each(open.GetAppointment().GetSignatures(), (*vaultpb.RosterSignature).GetCustodian), ", ")), signed)
@@ -165,17 +183,21 @@ func (f appointment) question(open *vaultpb.Ceremony) string {
 	if open != nil && days > usualDays {
 		lasts += fmt.Sprintf(". The default is %d days: ask the custodian who started this why it is longer", usualDays)
 	}
+	terms := fmt.Sprintf("  Until: %s\n  Who must sign: any %d of %s\n  Signed so far: %s\n",
+		lasts, f.roster.Threshold, CustodianNames(f.roster), signed)
+	if len(f.approvers) > 0 {
+		return f.approversQuestion(terms)
+	}
 	role := "an administrator"
 	if f.who.Sole {
 		role = "the only administrator: the certificates of all others will be revoked"
 	}
-	return fmt.Sprintf("%s is to be %s.\n\n  Until: %s\n  Who must sign: any %d of %s\n  Signed so far: %s\n%s", f.who.Name, role, lasts,
-		f.roster.Threshold, CustodianNames(f.roster), signed, cmp.Or(f.o.guided.keyQuestion, keyInDigits(f.who, f.who.Name)))
+	return fmt.Sprintf("%s is to be %s.\n\n%s%s", f.who.Name, role, terms, cmp.Or(f.o.guided.keyQuestion, keyInDigits(f.who, f.who.Name)))
 }
 
 // lifeOf is for how many days an open appointment is; 0: there is none.
 func lifeOf(open *vaultpb.Ceremony) int {
-	record := open.GetAppointment().GetRecord()
+	record := FirstRecord(open)
 	return int(record.GetNotAfter().AsTime().Sub(record.GetNotBefore().AsTime()).Round(day) / day)
 }
 
@@ -200,7 +222,7 @@ func (f appointment) still(ctx context.Context, t talk, asked *vaultpb.Ceremony)
 		return err
 	case !f.usable(now):
 		return ended(asked.GetId(), howEnded(now))
-	case !proto.Equal(now.GetAppointment().GetRecord(), asked.GetAppointment().GetRecord()):
+	case !proto.Equal(FirstRecord(now), FirstRecord(asked)):
 		return fmt.Errorf("%w: ceremony %s changed while you were asked about it", ErrShown, asked.GetId())
 	}
 	return nil
@@ -214,34 +236,53 @@ func (f appointment) usable(c *vaultpb.Ceremony) bool {
 	case string(fsm.PhaseDone):
 		_, differs := f.check(c)
 		current := c.GetRoster().GetVersion() >= f.o.guided.since
-		return differs == nil && current && c.GetAppointment().GetRecord().GetNotAfter().AsTime().After(f.o.Now())
+		return differs == nil && current && FirstRecord(c).GetNotAfter().AsTime().After(f.o.Now())
 	}
 	return false
 }
 
 func (f appointment) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 	start := &vaultpb.StartAppointmentRequest{RequestId: newRequestID(), Name: f.who.Name, Csr: f.who.CSR, Sole: f.who.Sole}
+	proposed := "the administrator"
+	for _, a := range f.approvers {
+		proposed = "the approvers"
+		start.Approvers = append(start.Approvers, &vaultpb.ApproverRequest{Role: string(a.Role), Name: a.Name, Csr: a.CSR})
+	}
 	if f.who.Life > 0 {
 		start.Ttl = durationpb.New(f.who.Life)
 	}
 	reply, err := persist(ctx, f.talk, f.api.StartAppointment, start)
 	if err != nil {
-		return nil, fmt.Errorf("proposing the administrator: %w", err)
+		return nil, fmt.Errorf("proposing %s: %w", proposed, err)
 	}
-	record := reply.GetCeremony().GetAppointment().GetRecord()
+	record := FirstRecord(reply.GetCeremony())
 	if life := record.GetNotAfter().AsTime().Sub(record.GetNotBefore().AsTime()); life > cmp.Or(f.who.Life, warrant.DefaultLife)+day {
-		return nil, fmt.Errorf("%w: ceremony %s appoints %s for %d days, which is longer than you asked for", ErrShown, reply.GetCeremony().GetId(), f.who.Name, int(life/day))
+		return nil, fmt.Errorf("%w: ceremony %s appoints %s for %d days, which is longer than you asked for",
+			ErrShown, reply.GetCeremony().GetId(), cmp.Or(f.who.Name, proposed), int(life/day))
 	}
 	return reply.GetCeremony(), nil
 }
 
-// check compares what is shown with the candidate, and returns what is to be signed.
-func (f appointment) check(c *vaultpb.Ceremony) (fsm.Certificate, error) {
-	a := c.GetAppointment()
-	record := fsm.Certificate{
-		Role: fsm.Role(a.GetRecord().GetRole()), Name: a.GetRecord().GetName(), NotBefore: fsm.TimeOf(a.GetRecord().GetNotBefore().AsTime()),
+// recordToSign has the fields of a record that a signature covers, with the key that the custodian has compared.
+func recordToSign(r *vaultpb.Certificate, key fsm.Fingerprint) fsm.Certificate {
+	return fsm.Certificate{
+		Credential: fsm.Credential{Serial: r.GetSerial(), Key: key, NotAfter: fsm.TimeOf(r.GetNotAfter().AsTime())},
+		Role:       fsm.Role(r.GetRole()), Name: r.GetName(), NotBefore: fsm.TimeOf(r.GetNotBefore().AsTime()), Origin: r.GetOrigin(),
 	}
-	record.Credential = fsm.Credential{Serial: a.GetRecord().GetSerial(), Key: f.who.Key, NotAfter: fsm.TimeOf(a.GetRecord().GetNotAfter().AsTime())}
+}
+
+// check compares what is shown with the candidates, and returns what is to be signed.
+func (f appointment) check(c *vaultpb.Ceremony) (fsm.Appointment, error) {
+	if len(f.approvers)+len(c.GetAppointment().GetApprovers()) > 0 {
+		return f.checkApprovers(c)
+	}
+	record, err := f.checkAdministrator(c)
+	return fsm.Appointment{Certificate: record, Sole: f.who.Sole}, err
+}
+
+func (f appointment) checkAdministrator(c *vaultpb.Ceremony) (fsm.Certificate, error) {
+	a := c.GetAppointment()
+	record := recordToSign(a.GetRecord(), f.who.Key)
 	if record.Role != fsm.RoleAdministrator || record.Name != f.who.Name || a.GetRecord().GetKeySha256() != hex.EncodeToString(f.who.Key[:]) {
 		return record, fmt.Errorf("%w: another appointment is waiting for signatures: ceremony %s appoints %s %q with the key %s, but "+
 			"your request is for %q with the key %s",
@@ -259,10 +300,11 @@ func (f appointment) check(c *vaultpb.Ceremony) (fsm.Certificate, error) {
 }
 
 func (f appointment) sign(ctx context.Context, h *Holder, open *vaultpb.Ceremony) (*vaultpb.Ceremony, error) {
-	record, err := f.check(open)
+	signed, err := f.check(open)
 	if err != nil {
 		return nil, err
 	}
+	record := signed.Certificates()[0]
 	if latest := f.o.Now().Add(fsm.MaxCertificateLife + clockGrace); record.NotAfter.Time().After(latest) { // the cluster's time may be wrong, so custodians' clocks decide
 		return nil, fmt.Errorf("%w: this machine's clock shows %s, and the certificate would be valid until %s, which is longer than 398 "+
 			"days; correct the clock on this machine or on the nodes, and start another ceremony: --ceremony new",
@@ -270,7 +312,7 @@ func (f appointment) sign(ctx context.Context, h *Holder, open *vaultpb.Ceremony
 	}
 	in := &vaultpb.SignAppointmentRequest{
 		RequestId: newRequestID(), Ceremony: open.GetId(), Custodian: string(h.Name()),
-		Signature: h.Sign(fsm.AppointmentMessage(fsm.RosterHash(f.roster), open.GetAppointment().GetIndex(), record, f.who.Sole)),
+		Signature: h.Sign(signed.Message(fsm.RosterHash(f.roster), open.GetAppointment().GetIndex())),
 	}
 	reply, err := persist(ctx, f.talk, f.api.SignAppointment, in)
 	if err != nil {

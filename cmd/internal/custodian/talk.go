@@ -211,7 +211,8 @@ var (
 	ErrCeremony = errors.New("the ceremony cannot continue")
 	errNobody   = fmt.Errorf("%w: nobody answers", ErrCeremony)
 	// ErrShown: what the node shows does not verify, or changed under way. Nothing was given to it after that.
-	ErrShown = errors.New("the node's data failed verification")
+	// Its text blames nobody, because the cause may be a file, or a fingerprint that the custodian has mistyped.
+	ErrShown = errors.New("verification failed")
 	// ErrRefused: a node refused this custodian's share.
 	ErrRefused = errors.New("the share was refused")
 )

@@ -48,6 +48,8 @@ const (
 	BackupFile = "backup.json"
 	// BackedUpFile exists once this node has given a client a backup. The replicated state has no record of backups.
 	BackedUpFile = "backed-up"
+	// SavedSettingsFile has the lost nodes' settings after a restore, without secrets, for the nodes that join.
+	SavedSettingsFile = "saved-settings.json"
 	// ArchiveFile says what the archive has.
 	ArchiveFile = "archive.json"
 	// AlertsFile has the alerts that the receivers were told of.

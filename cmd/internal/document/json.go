@@ -32,9 +32,14 @@ type encoder struct {
 }
 
 func (e *encoder) write(v any) {
+	if text, is := v.(string); is && e.writePlain(text) {
+		return
+	}
 	if o, is := v.(Object); is {
 		e.enclose('{', '}', len(o), func(i int) {
-			e.write(&o[i].Name)
+			if !e.writePlain(o[i].Name) {
+				e.write(o[i].Name)
+			}
 			e.WriteByte(':')
 			e.write(o[i].Value)
 		})
@@ -45,6 +50,19 @@ func (e *encoder) write(v any) {
 	} else {
 		e.Truncate(e.Len() - len("\n"))
 	}
+}
+
+// writePlain writes a text if it needs no escapes, which saves a call of the library for most names and values.
+func (e *encoder) writePlain(text string) (written bool) {
+	for _, c := range []byte(text) {
+		if c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	e.WriteByte('"')
+	e.WriteString(text)
+	e.WriteByte('"')
+	return true
 }
 
 func (e *encoder) enclose(open, end byte, n int, element func(int)) {

@@ -57,3 +57,17 @@ func TestOnlyExactTimesBecomeTimes(t *testing.T) {
 		t.Errorf("%#v, %v", got, err)
 	}
 }
+
+// Encode leaves a map to the standard library.
+func FuzzTextsAreEscapedAsByTheLibrary(f *testing.F) {
+	for _, text := range []string{"", "a <b> ~", `"`, `\`, "\x1f", "\x7f", "\xff", "\u2028"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got, errGot := document.Encode(document.Object{{Name: text, Value: text}})
+		want, errWant := document.Encode(map[string]string{text: text})
+		if err := errors.Join(errGot, errWant); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("got %s, want %s: %v", got, want, err)
+		}
+	})
+}

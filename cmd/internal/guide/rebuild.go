@@ -116,7 +116,11 @@ func (g *Guide) appointment(report nodesocket.EpochReport) (string, error) {
 
 func (g *Guide) joins(ctx context.Context, report nodesocket.EpochReport) (string, error) {
 	var absent []string
-	details := []string{"On each new machine, run conclave join, paste its token, and start the server."}
+	join := "conclave join"
+	if g.restores {
+		join = "conclave join --restore-settings"
+	}
+	details := []string{"On each new machine, run " + join + ", paste its token, and start the server."}
 	for _, id := range g.nodes {
 		if _, joined := report.Members[id]; !joined {
 			absent, details = append(absent, string(id)), append(details, g.offerToken(ctx, id))
@@ -166,10 +170,10 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 		g.say(fmt.Sprintf("  - Send %s to the custodians who were absent at the end: %s. Their identity files still have the old "+
 			"addresses, until they run:\n  %s", g.path(requestFile), strings.Join(absent, ", "), custodiansCommand))
 	}
-	runbook := "most-nodes-are-lost"
+	runbook := "finish-recovery"
 	if g.request.Generation != 0 {
-		runbook = "all-is-lost"
-		g.say("  - Read which restrictions were applied again, and which keys are lost, in " + g.path(logFile))
+		runbook = "after-restore"
+		g.say("  - Read which restrictions were applied again, which keys are lost, and which settings differ, in " + g.path(logFile))
 	}
 	g.say("  - Work through the checks in: " + suggest.Command("conclave help %s", runbook))
 	if report.Held {
@@ -182,7 +186,9 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 	if g.admin != nil && g.admin.local {
 		g.say(fmt.Sprintf("  - Move %s off this machine: it has the private key of %s", g.admin.dir, g.admin.name))
 	}
+	g.say("  - Save each new node's PIN and log key, and make sure that there is a second administrator: conclave help production")
 	if len(addresses) < 3 {
 		g.say("  - Add nodes, because fewer than three cannot survive a failure: conclave help machine-replaced")
 	}
+	g.say("  - Check what else is missing: conclave doctor --production")
 }

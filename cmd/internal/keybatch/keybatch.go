@@ -142,6 +142,19 @@ type Result struct {
 	Result    string `json:"result"`
 	Detail    string `json:"detail"`
 	RequestID string `json:"request_id,omitempty"` // of a rotation, noted before it is sent
+
+	needsApproval bool
+}
+
+// waiting is shown in place of Failed for a key that only needs approval. Programs still get Failed, as they always have.
+const waiting = "waiting"
+
+// ForPeople returns the result as tables and summaries name it.
+func (o Result) ForPeople() string {
+	if o.Result == Failed && o.needsApproval {
+		return waiting
+	}
+	return o.Result
 }
 
 // Finished reports whether nothing is left to do.
@@ -153,6 +166,7 @@ func (o *Result) Record(result, detail string, err error) error {
 		return nil
 	}
 	o.Result, o.Detail = Failed, document.OneLine(err.Error())
+	o.needsApproval = kind.Of(err) == kind.NeedsApproval
 	if StopsAll(err) || kind.Of(err) == kind.BarrierPending {
 		o.Result = Open
 	}
@@ -163,9 +177,13 @@ func (o *Result) Record(result, detail string, err error) error {
 func (b *Batch) SumUp(all []Result, err error, again string) error {
 	count := map[string]int{}
 	for _, o := range all {
-		count[o.Result]++
+		count[o.ForPeople()]++
 	}
-	b.Say("%d done, %d skipped, %d failed, %d open", count[Done], count[Skipped], count[Failed], count[Open])
+	sum := fmt.Sprintf("%d done, %d skipped, %d failed, %d open", count[Done], count[Skipped], count[Failed], count[Open])
+	if n := count[waiting]; n > 0 {
+		sum += fmt.Sprintf(", %d waiting for approval", n)
+	}
+	b.Say("%s", sum)
 	if err == nil {
 		return nil
 	}

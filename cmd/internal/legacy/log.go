@@ -103,7 +103,7 @@ func openJournal(dir string) (files []*segment.File, end uint64, err error) {
 		return nil, 0, fmt.Errorf("%s has no segment: %w", dir, os.ErrNotExist)
 	}
 	for _, path := range paths {
-		f, err := segment.Open(path, journalMagic)
+		f, err := segment.Open(path, journalMagic, journalSum)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -113,6 +113,9 @@ func openJournal(dir string) (files []*segment.File, end uint64, err error) {
 	}
 	return files, end, nil
 }
+
+// journalSum is the segment.Sum of the release's lifecycle log.
+func journalSum(_ segment.Hash, r segment.Record) segment.Hash { return tlog.RecordHash(r.Data) }
 
 // readJournalPage reads at least one record, beginning with a leaf. Where segments overlap, the later one is valid.
 func readJournalPage(files []*segment.File, leaf uint64) ([]segment.Record, error) {

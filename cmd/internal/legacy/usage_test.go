@@ -34,7 +34,8 @@ func TestNoByteOfAnOldUsageLogCanChange(t *testing.T) {
 func FuzzUsageEntryHasOneLength(f *testing.F) {
 	h := newHistory(f)
 	layout := legacy.UsageLayout(h.path(usageFolder))
-	file, err := segment.Open(h.path(usageSegment), layout.Magic)
+	asStored := func(_ segment.Hash, r segment.Record) segment.Hash { return r.Hash }
+	file, err := segment.Open(h.path(usageSegment), layout.Magic, asStored)
 	h.ok(err)
 	records, err := file.Read(0, 4, 1<<20)
 	h.ok(err)

@@ -177,6 +177,7 @@ func TestCompanionsAreCheckedAsARestoreWould(t *testing.T) {
 			{"empty", "", "truncated", true},
 			{"", "cut", "truncated", true},
 			{"later increment", "", "increment of another backup", true},
+			{"own increment", "later increment", "conclave backup verify", true},
 			{"", "later restrictions", "begins after a later backup", true},
 			{"own backup", "", "it is a full backup", true},
 			{"own increment", "own stale increment", "second increment", true},
@@ -190,7 +191,10 @@ func TestCompanionsAreCheckedAsARestoreWould(t *testing.T) {
 				}
 			}
 			var said strings.Builder
-			_, err := recovery.Inspect(path, narrate.To(&said))
+			found, err := recovery.Inspect(path, narrate.To(&said))
+			if err == nil && found.State.IsIncrement() != (c.increment != "") {
+				t.Errorf("%+v: the state is not the increment's", c)
+			}
 			if err != nil {
 				said.WriteString(err.Error())
 			}

@@ -6,8 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/process/cpuwait"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
@@ -15,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 )
 
@@ -30,7 +33,14 @@ func (n *node) hasBackedUp() bool {
 }
 
 func (n *node) newAlerts() *alert.Watch {
-	cfg := alert.Config{Facts: n.facts, File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
+	cfg := alert.Config{File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
+	cpu := cpuwait.Meter{Root: os.DirFS("/"), Process: "self"}
+	cfg.Facts = func() alert.Facts {
+		f := n.facts()
+		f.Node = fsm.NodeID(n.cfg.Node)
+		f.CPUShortage = cpu.Shortage(time.Now())
+		return f
+	}
 	cfg.Outage = func(ctx context.Context) string { return n.vault.Members.Outage(ctx) } // the vault is made later
 	if len(n.feeds) > 0 {
 		cfg.Record = n.recordAlert
@@ -80,9 +90,7 @@ func (n *node) facts() alert.Facts {
 		}
 	}
 	f.HostCertificate = n.hosts.NotAfter()
-	if shown := n.shown.now.Load(); shown != nil && !n.cfg.Witness {
-		f.Certificate = notAfter(shown.Certificate[0])
-	}
+	f.Certificate = n.certificateEnd()
 	for _, m := range s.Nodes() {
 		if n.cfg.Gossip.Bind != "" && m.RemovedAt == 0 && m.ID != plane.Node && plane.Peers.Gossip(m.ID) != "alive" {
 			f.Gone = append(f.Gone, string(m.ID))
@@ -100,6 +108,33 @@ func (n *node) facts() alert.Facts {
 		f.Unsaved = n.backups.Unsaved()
 	}
 	return f
+}
+
+// dates are this node's entries of the calendar. Estimates are cut to the hour, so that the pages of a listing agree.
+func (n *node) dates() calendar.NodeDates {
+	now, _ := n.vault.Control.Clock.Known()
+	estimate := func(in time.Duration) fsm.Time {
+		if in == 0 || in > fsm.MaxPeriod {
+			return 0
+		}
+		return fsm.TimeOf(now.Add(in).Truncate(time.Hour))
+	}
+	d := calendar.NodeDates{
+		Certificate: fsm.TimeOf(n.certificateEnd()), HostCertificate: fsm.TimeOf(n.hosts.NotAfter()),
+		DiskFull: estimate(n.disk.Report().FullIn), UsageLogFull: estimate(n.usageFullIn()),
+	}
+	for _, a := range n.alerts.Raised() {
+		d.Raised = append(d.Raised, a.Name)
+	}
+	return d
+}
+
+// certificateEnd is when the node's certificate for clients expires; zero: it has none.
+func (n *node) certificateEnd() time.Time {
+	if shown := n.shown.now.Load(); shown != nil && !n.cfg.Witness {
+		return notAfter(shown.Certificate[0])
+	}
+	return time.Time{}
 }
 
 // recordAlert puts a change into the usage log, from which every receiver is sent it.

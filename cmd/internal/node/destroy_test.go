@@ -23,21 +23,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
-// calendar is a world on real files in which keys are destroyed.
-type calendar struct {
+// datedWorld is a world on real files in which keys are destroyed.
+type datedWorld struct {
 	*world
 	pass    func(time.Duration)
 	request func() fsm.RequestID
 }
 
-func (w *world) withDays() calendar {
+func (w *world) withDays() datedWorld {
 	w.files, w.persistent = true, true
 	pass, request := w.epochs()
-	return calendar{w, pass, request}
+	return datedWorld{w, pass, request}
 }
 
 // doom makes a key and orders its destruction after so many days. It returns the public half.
-func (c calendar) doom(name fsm.KeyName, days time.Duration) []byte {
+func (c datedWorld) doom(name fsm.KeyName, days time.Duration) []byte {
 	c.t.Helper()
 	p := c.leader()
 	k, _, err := p.vault.Keys.Create(c.ctx(), c.admin, c.request(), vault.NewKey{Name: name, Algorithm: hsm.ECDSAP256})
@@ -51,13 +51,13 @@ func (c calendar) doom(name fsm.KeyName, days time.Duration) []byte {
 }
 
 // begins waits until the leader has looked at its clock, and carried a destruction out.
-func (c calendar) begins(name fsm.KeyName) {
+func (c datedWorld) begins(name fsm.KeyName) {
 	c.t.Helper()
 	c.within(15*time.Second, "the destruction of "+string(name)+" begins", func() bool { return stateOf(c.leader(), name, 1) != fsm.StateDestroyScheduled })
 }
 
 // destroyed waits for all receipts, at most limit after the destruction has begun. Then the thief must find nothing. It returns what the log says of each node.
-func (c calendar) destroyed(limit time.Duration, name fsm.KeyName, public []byte) (receipts string) {
+func (c datedWorld) destroyed(limit time.Duration, name fsm.KeyName, public []byte) (receipts string) {
 	c.t.Helper()
 	c.begins(name)
 	c.within(limit, string(name)+" is destroyed on every node", func() bool {

@@ -24,13 +24,18 @@ const warnBehind = 30 * time.Second
 func receivers(cfg config.Config) (all []feed.Config) {
 	for _, s := range cfg.Syslog {
 		sink := &syslog.Sink{Address: s.Address, ServerName: s.ServerName, CA: s.CA, Cert: s.Cert, Key: s.Key}
-		all = append(all, feed.Config{Kind: "syslog", Name: s.Name, Classes: s.Uses, Settle: cmp.Or(s.Settle, config.DefaultSettle), Sink: sink})
+		all = append(all, feed.Config{
+			Kind: "syslog", Name: s.Name, Classes: s.Uses, MinSeverity: s.MinSeverity,
+			Settle: cmp.Or(s.Settle, config.DefaultSettle), Sink: sink,
+		})
 	}
 	for _, w := range cfg.Webhooks {
 		sink := &webhook.Sink{URL: w.URL, URLFile: w.URLFile, TokenFile: w.TokenFile, CA: w.CA, Cert: w.Cert, Key: w.Key}
 		sink.Format = webhook.Formats[cmp.Or(w.Format, config.FormatOCSF)]
 		chat := w.Format == config.FormatChat
-		all = append(all, feed.Config{Kind: "webhook", Name: w.Name, Classes: w.Uses, OnlyAlerts: chat, Sink: sink})
+		all = append(all, feed.Config{
+			Kind: "webhook", Name: w.Name, Classes: w.Uses, MinSeverity: w.MinSeverity, OnlyAlerts: chat, Sink: sink,
+		})
 	}
 	for _, f := range cfg.Files {
 		sink := &files.Sink{
@@ -40,7 +45,7 @@ func receivers(cfg config.Config) (all []feed.Config) {
 		if f.Format == config.FormatSyslog {
 			sink.Line = syslog.Append
 		}
-		all = append(all, feed.Config{Kind: "file", Name: f.Name, Classes: f.Uses, Sink: sink})
+		all = append(all, feed.Config{Kind: "file", Name: f.Name, Classes: f.Uses, MinSeverity: f.MinSeverity, Sink: sink})
 	}
 	return all
 }

@@ -96,7 +96,7 @@ func (p *place) start() error {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 30*time.Second)
 	defer cancel()
-	return node.Run(ctx, p.cfg, "test", slog.New(slog.DiscardHandler))
+	return node.Run(ctx, p.cfg, "test", nil, slog.New(slog.DiscardHandler))
 }
 
 // contents are all files below both folders.

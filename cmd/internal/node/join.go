@@ -10,8 +10,10 @@ import (
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -32,6 +34,8 @@ const MaxJoinToken = 16 << 10
 type Joined struct {
 	Fingerprint fsm.Fingerprint // of the node's keys, which custodians compare
 	MadePIN     bool            // the PIN file was created; this is also set after an error
+	// Saved has the lost nodes' settings. It is nil unless the cluster was restored recently.
+	Saved *savedsettings.Record
 }
 
 // Join makes this machine a member of the token's cluster, and starts nothing. After a failure it can be called again.
@@ -58,6 +62,7 @@ func Join(ctx context.Context, cfg config.Config, t members.JoinToken) (joined J
 	if err != nil {
 		return joined, err
 	}
+	joined.Saved = savedsettings.Parse(m.SavedSettings)
 	return joined, datadir.SaveMembership(cfg.DataDir, m)
 }
 
@@ -83,7 +88,9 @@ func (n *node) join(ctx context.Context) error {
 }
 
 func (n *node) joinWith(ctx context.Context) (members.Membership, error) {
-	text, err := wholefile.ReadPrivate(n.cfg.Join.TokenFile, MaxJoinToken)
+	text, err := stall.Read(ctx, n.cfg.Join.TokenFile, func(path string) ([]byte, error) {
+		return wholefile.ReadPrivate(path, MaxJoinToken)
+	})
 	if err != nil {
 		return members.Membership{}, fmt.Errorf("join.token_file: %w", err)
 	}
@@ -106,6 +113,12 @@ func (n *node) redeem(ctx context.Context, t members.JoinToken) (members.Members
 	m, err := n.askToJoin(ctx, t, payload)
 	if err == nil {
 		m.Seed, err = datadir.NewSeed(n.cfg.DataDir, n.token, m.Level)
+	}
+	if saved := savedsettings.Parse(m.SavedSettings); err == nil && saved != nil {
+		if review := saved.Review(n.cfg, ""); review.Node == "" || len(review.Left) > 0 {
+			n.log.Warn("the cluster was restored: check this node's settings", "detail", review.String())
+		}
+		err = saved.Keep(n.cfg.DataDir) // the next node may join through this one
 	}
 	return m, err
 }

@@ -60,7 +60,7 @@ func TestGODEBUGDoesNotTurnOffTheHybridKeyExchange(t *testing.T) {
 	for setting, want := range map[string]string{"tlsmlkem=0": "", "http2debug=0,tlsmlkem=0,tlssecpmlkem=0": "http2debug=0,tlssecpmlkem=0"} {
 		t.Setenv("GODEBUG", setting)
 		var log strings.Builder
-		if Run(t.Context(), config.Config{DataDir: t.TempDir()}, "test", slog.New(slog.NewTextHandler(&log, nil))) == nil {
+		if Run(t.Context(), config.Config{DataDir: t.TempDir()}, "test", nil, slog.New(slog.NewTextHandler(&log, nil))) == nil {
 			t.Fatal("a node without a cluster has run")
 		}
 		if got := os.Getenv("GODEBUG"); got != want || !strings.Contains(log.String(), "tlsmlkem=0 is ignored") {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -87,7 +88,7 @@ func (n *node) gauges(p metrics.Scrape) {
 	p.Gauge("conclave_rotations_due", "Rotations that are due within 7 days, the overdue ones included.", float64(worn+dates.Count(now.Add(7*24*time.Hour), fsm.DueRotate)))
 	p.Gauge("conclave_rotations_overdue", "Rotations whose date or number of uses has passed.", float64(worn+dates.Count(now, fsm.DueRotate)))
 	p.Gauge("conclave_transitions_overdue", "Activations, deactivations and destructions whose date has passed.",
-		float64(dates.Count(now, fsm.DueActivate, fsm.DueDeactivate, fsm.DueProcessingEnd, fsm.DueDestroy)))
+		float64(dates.Count(now, fsm.DueActivate, fsm.DueDeactivate, fsm.DueProcessingEnd, fsm.DueDestroy, fsm.DueWithdraw, fsm.DueRetire)))
 
 	expiry := func(of string, t time.Time) {
 		p.Time("conclave_certificate_expiry_timestamp_seconds", "When the certificate of this node, of the authority, or of the last administrator ends; 0 if there is none.", t, "certificate", of)
@@ -166,7 +167,7 @@ func (n *node) openTraces(ctx context.Context) (err error) {
 	}
 	cfg := traces.Config{Endpoint: want.Endpoint, Sample: want.Sample, Node: n.cfg.Node, Version: n.version, Logger: n.log}
 	if want.CAFile != "" {
-		text, err := textfile.ReadPEM(want.CAFile)
+		text, err := stall.Read(ctx, want.CAFile, textfile.ReadPEM)
 		if err != nil {
 			return fmt.Errorf("traces.ca_file: %w", err)
 		}

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/process/bootclock"
 	"github.com/conclave-vault/conclave/cmd/internal/process/version"
+	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -84,13 +85,15 @@ type node struct {
 
 	descriptors descriptors.Limit
 	notify      supervisor
+	checkHost   func() []members.HostCheck
 
 	hung atomic.Pointer[string] // the text of the alert module-hung; nil while no call hangs
 }
 
-// Run runs a node until ctx ends or something fails for good.
-func Run(ctx context.Context, cfg config.Config, version string, log *slog.Logger) error {
+// Run runs a node until ctx ends or something fails for good. For checkHost, see vault.Config.
+func Run(ctx context.Context, cfg config.Config, version string, checkHost func() []members.HostCheck, log *slog.Logger) error {
 	n := &node{cfg: cfg, version: version, log: log.With("node", cfg.Node), plain: log, fatal: make(chan error, 1)}
+	n.checkHost = checkHost
 	defer func() { n.tracer.Close(ctx) }() // last, so that a slow collector delays nothing else
 	defer n.close()
 	n.notify = systemd()
@@ -292,7 +295,7 @@ func (n *node) handlePeer(ctx context.Context, from cluster.NodeID, kind string,
 }
 
 func (n *node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
-	return n.vault.Members.HandleJoin(ctx, payload)
+	return n.vault.Members.HandleJoinWith(ctx, payload, savedsettings.Kept(n.cfg.DataDir, time.Now()))
 }
 
 func (n *node) vaultConfig(boot string) vault.Config {
@@ -314,12 +317,15 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		cfg.Forwarded, cfg.SyslogTrouble = n.feeds.Await, n.syslogTrouble
 	}
 	cfg.Shortening = n.shortening()
+	cfg.Settings = savedsettings.Of(n.cfg)
 	cfg.CacheKeys = n.cfg.HSM.CacheKeys
 	cfg.Datacenter, cfg.Network = n.cfg.Datacenter, n.network
 	cfg.CommitTime = n.cluster.CommitTime
 	cfg.TangAddr, cfg.APINames = n.cfg.Tang.Advertise, n.cfg.API.Names
 	n.alerts = n.newAlerts()
 	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup
+	cfg.Dates = n.dates
+	cfg.CheckHost = n.checkHost
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there
 		cfg.Passing = p
 	}

@@ -316,7 +316,8 @@ func TestNobodyFoundsAClusterWhereOneIsToComeBack(t *testing.T) {
 			t.Errorf("after a rehearsal: %v", err)
 		}
 		w.asked(cfg, saved, nil, false, false)
-		for command, err := range map[string]error{"init": MayFound(cfg), "server": Run(w.ctx(), cfg, "test", slog.New(slog.DiscardHandler))} {
+		silent := slog.New(slog.DiscardHandler)
+		for command, err := range map[string]error{"init": MayFound(cfg), "server": Run(w.ctx(), cfg, "test", nil, silent)} {
 			if err == nil || !strings.Contains(err.Error(), "conclave restore") {
 				t.Errorf("%s: %v", command, err)
 			}

@@ -35,6 +35,9 @@ const (
 //
 // Applications call real nodes through the Go client, and an officer runs real commands. Heartbeats make every virtual
 // second cost CPU, so the nodes run for some seconds on about ninety days, and are stopped in between.
+//
+// In the first half, the officer is an administrator. In the second half, a lead with grants on the folders takes the
+// steps and reads the alerts.
 func TestNobodyLosesAKeyUnannounced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -47,9 +50,12 @@ func TestNobodyLosesAKeyUnannounced(t *testing.T) {
 	}
 	random := seed.Rand(t)
 	inWorld(t, func(w *world) {
-		c := foundCompany(w, random)
+		c := foundCompany(w, random, companyNodes)
 		defer c.disconnect()
 		for c.today < simulatedDays {
+			if c.lead == nil && c.today >= simulatedDays/2 {
+				c.handOver()
+			}
 			c.replaceEndedKeys()
 			c.runJobs()
 			c.startJobs()
@@ -70,6 +76,10 @@ type company struct {
 	model  *lossModel
 	ca     []byte
 
+	lead *tls.Certificate // nil until handOver
+
+	onlyNode fsm.NodeID // gets every new connection; empty: any node does
+
 	today, renewOn int // days since the founding
 	applications   []*application
 	owned          []*ownedKey
@@ -85,12 +95,16 @@ type application struct {
 	api           *client.Client // nil until its first call of the day
 }
 
-func foundCompany(w *world, random *rand.Rand) *company {
+func foundCompany(w *world, random *rand.Rand, nodes int) *company {
 	w.persistent = true
 	w.disk = func(*os.File) error { return nil }
-	// Without snapshots, every start would replay the whole log.
-	w.tune = func(c *cluster.Config) { c.SnapshotThreshold, c.SnapshotInterval = 64, 3*time.Second }
-	w.unsealed(companyNodes)
+	w.tune = func(c *cluster.Config) {
+		// Without snapshots, every start would replay the whole log.
+		c.SnapshotThreshold = 64
+		c.SnapshotInterval = 3 * time.Second
+		c.EraseEvery = 3 * time.Second // the nodes never run for the default time
+	}
+	w.unsealed(nodes)
 	c := &company{world: w, random: random, model: newLossModel(w.t)}
 	c.ca = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.state().Cluster().Authority.Certificate})
 	w.must(os.WriteFile(filepath.Join(w.dir, "ca.crt"), c.ca, 0o600))
@@ -108,7 +122,11 @@ func foundCompany(w *world, random *rand.Rand) *company {
 func (c *company) state() *fsm.State { return c.leader().replica.State() }
 
 func (c *company) anyNode() string {
-	return c.config(nthNode(1 + c.random.IntN(companyNodes))).API.Advertise
+	id := c.onlyNode
+	if id == "" {
+		id = oneOf(c.random, c.ids())
+	}
+	return c.config(id).API.Advertise
 }
 
 func (c *company) renewCertificates() {
@@ -122,9 +140,36 @@ func (c *company) renewCertificates() {
 	for _, a := range c.applications {
 		a.certificate = issue(fsm.RoleUser, a.name)
 	}
+	if c.lead != nil {
+		*c.lead = issue(fsm.RoleUser, "lead")
+		transporttest.Files(c.t, *c.lead, filepath.Join(c.dir, "lead.crt"), filepath.Join(c.dir, "lead.key"))
+	}
 	c.adminTLS = issue(fsm.RoleAdministrator, "root")
 	c.admin.Credential, c.renewOn = members.CredentialOf(c.adminTLS.Leaf), c.today+300
 	transporttest.Files(c.t, c.adminTLS, filepath.Join(c.dir, "officer.crt"), filepath.Join(c.dir, "officer.key"))
+}
+
+// handOver gives the present and future folders to a lead, who has no right on the whole cluster.
+func (c *company) handOver() {
+	c.lead = &tls.Certificate{}
+	c.renewCertificates()
+	for _, k := range c.owned {
+		c.grantToLead(k.folder)
+	}
+}
+
+func (c *company) grantToLead(folder string) {
+	if c.lead != nil {
+		c.do("grant lead security-officer,operator " + folder)
+	}
+}
+
+// runBy names the certificate files for a command line. Classes, grants and new CAs stay with the administrator.
+func (c *company) runBy(line string) string {
+	if c.lead != nil && slices.Contains([]string{"key", "bulk", "alerts", "report"}, strings.Fields(line)[0]) {
+		return "lead"
+	}
+	return "officer"
 }
 
 func (c *company) connect(a *application) *client.Client {
@@ -147,25 +192,14 @@ func (c *company) disconnect() {
 	}
 }
 
-// pause stops the nodes for some days, and then lets the scheduler catch up.
+// pause stops the nodes for some days, and then lets the scheduler catch up. It stands for time in which they run, so the
+// log gets the last of the entries that would have kept its time. Confirming the clocks would restart waiting periods.
 func (c *company) pause(days int) {
 	c.disconnect()
-	for _, p := range c.live() {
-		p.end()
-	}
-	c.stopAll()
-	time.Sleep(time.Duration(days) * oneDay) // of the bubble's clock
+	c.keepTime(time.Now().Add(time.Duration(days) * oneDay))
+	c.stopFor(time.Duration(days) * oneDay)
 	c.today += days
-	for _, id := range c.ids() {
-		c.start(id)
-	}
-	c.serving(companyNodes)
-	c.within(time.Minute, "the clocks are confirmed", func() bool { return c.confirms(c.leader(), 0) == nil })
-	for _, p := range c.live() {
-		c.within(time.Minute, "the node has noticed that", func() bool {
-			return time.Since(p.vault.Control.Clock.Stamp(c.ctx()).Time()) < time.Minute
-		})
-	}
+	c.awaitClocks()
 	c.awaitSchedule()
 	c.model.afterDates(c.losses(c.state()))
 	if c.today >= c.renewOn {
@@ -173,9 +207,40 @@ func (c *company) pause(days int) {
 	}
 }
 
+// keepTime writes the entry that an idle cluster would write at a later time.
+func (c *company) keepTime(at time.Time) {
+	node := fsm.ActorOf(c.clusterID(), fsm.RoleNode, string(c.leader().id))
+	entry, err := fsm.EncodeEntry(fsm.Entry{Actor: node, Command: fsm.KeepTime{}}.Stamped(fsm.TimeOf(at)))
+	c.must(err)
+	_, _, err = c.leader().cluster.Propose(c.ctx(), entry)
+	c.must(err)
+}
+
+// stopFor stops all nodes, and starts them again later.
+func (c *company) stopFor(d time.Duration) {
+	for _, p := range c.live() {
+		p.end()
+	}
+	c.stopAll()
+	time.Sleep(d) // of the bubble's clock
+	for _, id := range c.ids() {
+		c.start(id)
+	}
+	c.serving(len(c.ids()))
+}
+
+func (c *company) awaitClocks() {
+	c.within(time.Minute, "the clocks are believed", func() bool { return c.leader().vault.Control.Clock.Fit(c.ctx()) == nil })
+	for _, p := range c.live() {
+		c.within(time.Minute, "the node has noticed that", func() bool {
+			return time.Since(p.vault.Control.Clock.Stamp(c.ctx()).Time()) < time.Minute
+		})
+	}
+}
+
 func (c *company) awaitSchedule() {
 	c.within(time.Minute, "the scheduler has done what is due", func() bool {
-		return len(c.state().Schedule().Due(fsm.TimeOf(time.Now()), 1, nil)) == 0
+		return len(c.state().Schedule().Due(fsm.TimeOf(time.Now()), 1, c.state().Schedule().AwaitsRotation)) == 0
 	})
 	c.within(time.Minute, "all nodes have applied it", func() bool {
 		return !slices.ContainsFunc(c.live(), func(p *process) bool { return p.replica.Applied() < c.leader().replica.Applied() })
@@ -243,6 +308,7 @@ func (c *company) createKey(l *workload, class string) *ownedKey {
 	if strings.HasPrefix(l.kind, "tang") {
 		k.folder = "tang/" + k.folder
 	}
+	c.grantToLead(k.folder)
 	k.name = l.create(c, k.folder, class)
 	if got := c.record(k).Kind().Name; got != l.kind {
 		c.t.Fatalf("%s is of the kind %s", k.name, got)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/guard"
 )
 
 // terminal keeps what a command prints.
@@ -33,11 +34,17 @@ func (t *terminal) Write(p []byte) (int, error) {
 	return t.all.Write(p)
 }
 
+const officerHost = "10.0.1.1"
+
 // command runs a command line as the officer.
 func (c *company) command(line string, unchanged func() bool) (*terminal, int) {
+	return c.commandFrom(officerHost, line, unchanged)
+}
+
+func (c *company) commandFrom(host, line string, unchanged func() bool) (*terminal, int) {
 	env := map[string]string{
 		"CONCLAVE_ADDR": c.anyNode(), "CONCLAVE_CACERT": filepath.Join(c.dir, "ca.crt"),
-		"CONCLAVE_CERT": filepath.Join(c.dir, "officer.crt"), "CONCLAVE_KEY": filepath.Join(c.dir, "officer.key"),
+		"CONCLAVE_CERT": filepath.Join(c.dir, c.runBy(line)+".crt"), "CONCLAVE_KEY": filepath.Join(c.dir, c.runBy(line)+".key"),
 	}
 	args, out := strings.Fields(line), &terminal{unchanged: unchanged}
 	if args[0] == "bulk" {
@@ -45,7 +52,7 @@ func (c *company) command(line string, unchanged func() bool) (*terminal, int) {
 	}
 	return out, cli.Run(c.ctx(), cli.Deps{
 		Stdin: strings.NewReader(""), Stdout: out, Stderr: out, Getenv: func(name string) string { return env[name] },
-		Dial: c.net.Host("10.0.1.1").Dial, Commands: commands.With(nil),
+		Dial: c.net.Host(host).Dial, Commands: commands.With(nil),
 	}, args)
 }
 
@@ -198,12 +205,10 @@ var announcers = map[string]lossEvent{
 	"keys-ending": deactivation, "versions-ending": deactivation, "decryption-ending": recipientEnd, "destruction-coming": destruction,
 }
 
-var dateLine = regexp.MustCompile(`(?m)^(.+ UTC): (.+) of version (\d+) of (\S+)$`)
-
-// readAlerts runs the command that the raised alerts recommend. An alert has only the number of its versions, so the listed
-// dates of an event count as announced only if the alerts have counted all of them.
+// readAlerts runs the command that the raised alerts recommend. An alert has only the number of its versions, so a listed
+// date counts as announced only if the calendar has it under that alert, and the alert has counted all such dates.
 func (c *company) readAlerts() {
-	time.Sleep(5 * time.Second)                                         // of the bubble's clock: the nodes look at their rules once more
+	time.Sleep(guard.SweepEvery + 5*time.Second)                        // of the bubble's clock: the nodes report uses, and then look
 	out, _ := c.command("alerts -o json", func() bool { return false }) // it fails while an alert is raised
 	var raised struct {
 		Alerts, Notices []struct{ Name, What, Next string }
@@ -211,37 +216,41 @@ func (c *company) readAlerts() {
 	if err := json.NewDecoder(strings.NewReader(out.all.String())).Decode(&raised); err != nil {
 		c.t.Fatalf("%v: %s", err, &out.all)
 	}
-	counted, answers := map[lossEvent]int{}, map[string]string{}
+	answers := map[string]string{}
 	for _, a := range slices.Concat(raised.Alerts, raised.Notices) {
-		if event, announces := announcers[a.Name]; announces {
-			counted[event] += int(c.model.number(strings.Fields(a.What)[0]))
-			if answers[a.Next] == "" {
-				answers[a.Next] = c.do(strings.TrimPrefix(a.Next, "conclave "))
-			}
+		event, announces := announcers[a.Name]
+		if !announces {
+			continue
 		}
-	}
-	for _, answer := range answers {
-		named, coming := c.model.namedIn(answer), map[lossEvent][]keyVersion{}
-		for _, line := range dateLine.FindAllStringSubmatch(answer, -1) {
-			at, err := time.Parse("2006-01-02 15:04 MST", line[1])
-			c.must(err)
-			if event := lossEvent(line[2]); at.After(time.Now()) {
-				coming[event] = append(coming[event], keyVersion{line[4], c.model.number(line[3])})
-			}
+		coming := slices.DeleteFunc(c.listCalendar(a.Name), (*vaultpb.CalendarEntry).GetEnded)
+		if len(coming) > 0 && len(coming) != int(c.model.number(strings.Fields(a.What)[0])) {
+			c.t.Logf("day %d: the calendar has %d versions for %s: %s", c.today, len(coming), a.Name, a.What)
+			continue
 		}
-		for event, versions := range coming {
-			if counted[event] != len(versions) {
-				c.t.Logf("day %d: %s: the alerts count %d versions, and the list has %d", c.today, event, counted[event], len(versions))
+		if answers[a.Next] == "" {
+			answers[a.Next] = c.do(strings.TrimPrefix(a.Next, "conclave "))
+		}
+		named := c.model.namedIn(answers[a.Next])
+		for _, e := range coming {
+			v := keyVersion{e.GetKey(), e.GetVersion()}
+			if !strings.Contains(answers[a.Next], fmt.Sprintf(" UTC: %s of %s\n", event, v)) {
 				continue
 			}
-			for _, v := range versions {
-				c.model.announced[loss{v, event}] = named[v]
-				if event == deactivation && c.passesDateOn(v) {
-					c.model.announced[loss{keyVersion{v.key, v.version + 1}, event}] = named[v]
-				}
+			c.model.announced[loss{v, event}] = named[v]
+			if event == deactivation && c.passesDateOn(v) {
+				c.model.announced[loss{keyVersion{v.key, v.version + 1}, event}] = named[v]
 			}
 		}
 	}
+}
+
+// listCalendar returns the officer's calendar, or only the entries of one alert.
+func (c *company) listCalendar(alert string) []*vaultpb.CalendarEntry {
+	api := c.connect(&application{address: officerHost, certificate: *cmp.Or(c.lead, &c.adminTLS)})
+	defer func() { _ = api.Close() }()
+	page, err := api.ListCalendar(c.ctx(), &vaultpb.ListCalendarRequest{Alert: alert, PageSize: 10_000})
+	c.must(err)
+	return page.GetItems()
 }
 
 // passesDateOn reports whether a rotation would give this version's end date to the next version. Both can fall into one

@@ -59,6 +59,7 @@ type world struct {
 
 	webhooks map[fsm.NodeID][]config.Webhook
 	apiNames []string
+	kmip     bool // the nodes serve KMIP at kmipPort
 
 	persistent, peers bool // the setting seal; else it is ceremony
 	dev               bool // the cluster is marked so: its classes take keys without hardware
@@ -147,6 +148,8 @@ func (w *world) config(id fsm.NodeID) config.Config {
 		Backup:  w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
 }
+
+const kmipPort = ":5696"
 
 var pin = []byte("123456")
 
@@ -313,6 +316,12 @@ func (w *world) open(p *process) error {
 	}
 	if err := n.newAPI(listener); err != nil {
 		return err
+	}
+	if w.kmip {
+		if listener, err = cfg.Network.Listen(string(p.id) + kmipPort); err != nil {
+			return err
+		}
+		n.api.ServeKMIP(listener)
 	}
 	if listener, err = cfg.Network.Listen(string(p.id) + ":3"); err != nil { // a unix socket would stop the bubble's clock
 		return err

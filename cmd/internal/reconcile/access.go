@@ -17,6 +17,9 @@ type access struct {
 	edits    map[fact]*edit
 	subjects map[string]*ruleSubject
 	people   map[string]*person
+	// opaque has the groups of the cluster whose members are unknown. As with a provider's group, membership is then a
+	// condition of the rule, which anyone may or may not meet.
+	opaque names
 	// classesAt has the classes of the keys within each path. nil: not all keys are known, so a path may have keys of any class.
 	classesAt map[fsm.Scope]names
 	moves     map[string][]move // by the old class, and by the new one
@@ -101,7 +104,7 @@ type ruleShape struct {
 	maker, caller    fsm.Role
 }
 
-// ruleSubject is an identity, a group of the cluster, or all groups of one provider or external CA.
+// ruleSubject is an identity, a group of the cluster, all opaque groups, or all groups of one provider or external CA.
 type ruleSubject struct {
 	byGroup        map[string]*index // by the provider's group, if any
 	shelves        []shelf

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -15,10 +16,13 @@ import (
 // movingClass stands for the class of a key that changes it. No rule names it: such a key has its own copies of both classes' rules.
 const movingClass = "?"
 
+// opaqueGroups is the subject that has the rules of all opaque groups. No group can have this name.
+const opaqueGroups = "@"
+
 func newAccess() *access {
 	return &access{
 		edits: map[fact]*edit{}, subjects: map[string]*ruleSubject{}, people: map[string]*person{}, moves: map[string][]move{},
-		weeks: map[string]*week{}, actions: map[ruleShape]actionSet{},
+		weeks: map[string]*week{}, actions: map[ruleShape]actionSet{}, opaque: names{},
 	}
 }
 
@@ -52,6 +56,9 @@ func (a *access) person(who fsm.Who) *person {
 	a.people[folded(who)] = p
 	p.sit(a.subjectNamed(folded(who)), nil)
 	p.seats[0].subject.samples = []*person{p}
+	if len(a.opaque) > 0 {
+		p.sit(a.subjectNamed(opaqueGroups), nil)
+	}
 	if authority := who.Authority(); authority != "" {
 		p.sit(a.groupsOf(authority), nil)
 	} else if p.role == fsm.RoleAdministrator || p.role == fsm.RoleAuditor {
@@ -90,6 +97,10 @@ func (a *access) rightOf(g *fsm.Grant, e *edit) right {
 	switch authority := g.Who.Authority(); {
 	case !g.Who.IsGroup():
 		r.subject = a.person(g.Who).seats[0].subject
+	case a.opaque[string(g.Who)]:
+		a.person("*") // stands for the people whom no rule names
+		r.subject = a.subjectNamed(opaqueGroups)
+		r.groups = []string{string(g.Who)}
 	case authority == "":
 		r.subject = a.subjectNamed(string(g.Who))
 	default:
@@ -203,20 +214,21 @@ func (p *Plan) planKeyEdits() map[string]keyFacts {
 }
 
 // modelAccess fills the model, once the edits of rules and groups are known. It has only what the caller may read.
-func (p *Plan) modelAccess(fresh []*vaultpb.Grant) error {
+func (p *Plan) modelAccess(ctx context.Context, fresh []*vaultpb.Grant) error {
 	a, keys := p.access, p.planKeyEdits()
 	if len(a.edits) == 0 || p.want.onlyKeys && every(p.keys.Steps, func(s *step) bool { return len(s.removals) == 0 }) {
 		return nil
 	}
 	rules, errRules := p.has.rules()
-	groups, errGroups := p.has.groups()
+	groups, errGroups := p.knownGroups(ctx, rules, fresh)
 	caller, errCaller := p.has.caller()
-	if err := cmp.Or(unlessDenied(errRules), unlessDenied(errGroups), errCaller); err != nil {
+	if err := cmp.Or(p.has.tolerate(errRules, "the grants and deny rules"), errGroups, errCaller); err != nil {
 		return err
 	}
 	for _, g := range slices.Concat(rules, fresh) {
 		maker := cmp.Or(fsm.Actor(g.GetMadeBy()), caller.applier())
-		a.addRule(&fsm.Grant{Rule: ruleOf(g), By: maker}, a.edits[ruleFact(g)])
+		madeAt := fsm.TimeOf(g.GetMadeAt().AsTime())
+		a.addRule(&fsm.Grant{Rule: ruleOf(g), By: maker, At: madeAt}, a.edits[ruleFact(g)])
 	}
 	seated := map[fact]bool{}
 	for _, g := range slices.Concat(groups, p.want.groups) {
@@ -229,7 +241,7 @@ func (p *Plan) modelAccess(fresh []*vaultpb.Grant) error {
 	}
 	if !p.want.onlyKeys { // otherwise only the keys that are written matter
 		all, err := p.has.keys()
-		if err := unlessDenied(err); err != nil {
+		if err := p.has.tolerate(err, "the keys that the file omits"); err != nil {
 			return err
 		}
 		for name, k := range all {
@@ -237,7 +249,7 @@ func (p *Plan) modelAccess(fresh []*vaultpb.Grant) error {
 				keys[name] = k
 			}
 		}
-		if caller.seesKeys {
+		if err == nil && p.has.seesKeys(fsm.Everything) {
 			a.classesAt = map[fsm.Scope]names{}
 		}
 	}

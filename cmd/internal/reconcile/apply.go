@@ -20,8 +20,9 @@ func New(ctx context.Context, c *client.Client, want *File, o Options) (*Plan, e
 }
 
 func newPlanner(ctx context.Context, c *client.Client, want *File, o Options) *Plan {
+	has := newCluster(ctx, c, o.Host)
 	return &Plan{
-		Options: o, client: c, want: want, has: newCluster(ctx, c, o.Host),
+		Options: o, client: c, want: want, has: has, governs: has.within(want.folders),
 		classes: map[string]*vaultpb.Class{}, lifted: names{}, checked: names{}, keepsDeny: names{}, access: newAccess(),
 	}
 }
@@ -42,11 +43,13 @@ type Report struct {
 	Unchanged int       `json:"unchanged"`
 	// NotCompared is for the result of Omissions.
 	NotCompared []Omission `json:"not_compared,omitzero"`
+	// Unknown has what the plan needed and the caller may not read.
+	Unknown []string `json:"unknown,omitempty"`
 }
 
 // Report returns the plan for programs.
 func (p *Plan) Report() Report {
-	r := Report{Items: p.keys.Steps, Unchanged: p.keys.Unchanged}
+	r := Report{Items: p.keys.Steps, Unchanged: p.keys.Unchanged, Unknown: p.has.unknowns()}
 	if !p.want.onlyKeys {
 		r.Policy = p.shown()
 	}

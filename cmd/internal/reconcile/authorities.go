@@ -162,7 +162,7 @@ func (p *Plan) planDenials(have, want *vaultpb.ForeignAuthority) {
 	}
 	for _, d := range want.GetDenied() {
 		if who, write := deny(d, false, d.GetReason()); had[keyOf(d)] == nil {
-			p.add(of, name, update, restricts, write).note("denied", "add "+who).need(subject(ofAuthority, name))
+			p.add(of, name, update, restricts, write).note("denied", "add "+who).need(subject(ofAuthority, name)).denies = who
 		}
 	}
 	for _, d := range have.GetDenied() {

@@ -30,30 +30,38 @@ type callerRecord struct {
 
 	missing   string                  // why the whole answer may be incomplete
 	doubts    map[fsm.Scope]string    // why that of a key within the scope may be
+	gaps      map[fsm.Scope]gaps      // in the records of the keys within the scope
 	handedOut map[fsm.Scope][]*region // the keys that clients fetch
+	used      names                   // the keys that were used in the period
 }
 
 // planLastUses reads the callers that retirement goes by. It reads each key's once, however many removals concern the key.
 func (p *Plan) planLastUses(ctx context.Context) error {
 	r := callerRecord{
 		Plan: p, byEdit: map[*edit]*lastUse{}, bySubject: map[string][]*lastUse{},
-		doubts: map[fsm.Scope]string{}, handedOut: map[fsm.Scope][]*region{},
+		doubts: map[fsm.Scope]string{}, gaps: map[fsm.Scope]gaps{}, handedOut: map[fsm.Scope][]*region{}, used: names{},
 	}
 	if p.IdleFor > 0 {
 		r.since = time.Now().Add(-p.IdleFor)
 	}
-	if err := r.read(ctx, r.collect()); err != nil {
-		return err
-	}
+	r.read(ctx, r.collect())
 	for _, c := range p.changes {
 		if c.LastUse != nil && c.Kind == ofTemplate {
 			c.LastUse.Unknown = cmp.Or(r.missing, r.doubts[fsm.Scope(c.issuer)])
+			r.noteGap(c.LastUse, r.gaps[fsm.Scope(c.issuer)].hiding(only(fsm.OpIssue), time.Time{}))
 		}
 	}
 	for _, one := range p.removals() {
 		if len(one.edits) > 0 {
 			one.use.loses = one.use.Unknown != ""
 		}
+	}
+	for _, s := range p.keys.Steps {
+		if p.movesUnderHiddenRules(s) {
+			r.judgeHiddenMove(s)
+		}
+	}
+	for _, one := range p.removals() {
 		for _, e := range one.edits {
 			p.access.lost(e, func(who *person, right *right, actions actionSet) { r.judge(one.use, who, right, actions) })
 		}
@@ -70,6 +78,10 @@ func (r *callerRecord) collect() names {
 	for _, s := range r.keys.Steps {
 		if slices.ContainsFunc(s.removals, func(e *edit) bool { return slices.ContainsFunc(e.rights, e.takes) }) {
 			s.LastUse = newLastUse("")
+		}
+		if r.movesUnderHiddenRules(s) {
+			s.LastUse = newLastUse("")
+			paths[s.Name] = true
 		}
 	}
 	for _, one := range r.removals() {
@@ -112,16 +124,9 @@ func prefixesOf(paths names) (all []string) {
 	return []string{common}
 }
 
-func (r *callerRecord) read(ctx context.Context, paths names) error {
+func (r *callerRecord) read(ctx context.Context, paths names) {
 	if len(paths) == 0 {
-		return nil
-	}
-	caller, err := r.has.caller()
-	if err != nil {
-		return err
-	}
-	if !caller.seesKeys && !r.want.onlyKeys {
-		r.missing = "you may not read all keys"
+		return
 	}
 	var idleFor *durationpb.Duration
 	if r.IdleFor > 0 {
@@ -142,7 +147,6 @@ func (r *callerRecord) read(ctx context.Context, paths names) error {
 			break
 		}
 	}
-	return nil
 }
 
 func (r *callerRecord) add(v *vaultpb.VersionDependants) {
@@ -150,10 +154,17 @@ func (r *callerRecord) add(v *vaultpb.VersionDependants) {
 		return
 	}
 	key := r.access.keyRegion(v.GetKey(), cmp.Or(r.keyFacts[v.GetKey()].class, movingClass))
+	if slices.Contains(v.GetObstacles(), string(dependence.Used)) {
+		r.used[v.GetKey()] = true
+	}
 	doubt := doubtOf(v)
+	open := gapsOf(v, r.keyFacts[v.GetKey()].algorithm, r.since)
 	for _, scope := range slices.AppendSeq([]fsm.Scope{fsm.ScopeOfClass(key.class)}, pathsAround(key.path)) {
 		if doubt != "" && r.doubts[scope] == "" {
 			r.doubts[scope] = doubt
+		}
+		for _, g := range open {
+			r.gaps[scope] = r.gaps[scope].with(g)
 		}
 		if v.GetHeldBy() == string(dependence.ObjectClients) {
 			r.handedOut[scope] = append(r.handedOut[scope], key)
@@ -168,8 +179,6 @@ func (r *callerRecord) add(v *vaultpb.VersionDependants) {
 
 func doubtOf(v *vaultpb.VersionDependants) string {
 	switch used := slices.Contains(v.GetObstacles(), string(dependence.Used)); {
-	case slices.Contains(v.GetObstacles(), string(dependence.Gap)):
-		return "the record of uses of " + v.GetKey() + " has a gap"
 	case used && v.GetCallersHidden():
 		return "you may not see the callers of " + v.GetKey()
 	case used && v.GetOtherUses() > 0:
@@ -213,6 +222,28 @@ func (a *access) denied(p *person, in *region) (actions actionSet) {
 	return actions
 }
 
+// movesUnderHiddenRules reports whether a key leaves or enters a class whose rules the caller may not read.
+func (p *Plan) movesUnderHiddenRules(s *step) bool {
+	if s.have == nil || !differs(s.have.Class, s.want.Class) {
+		return false
+	}
+	return !p.has.seesRules(fsm.ScopeOfClass(*s.have.Class)) || !p.has.seesRules(fsm.ScopeOfClass(*s.want.Class))
+}
+
+// judgeHiddenMove assumes that the move cuts off every caller of the key.
+func (r *callerRecord) judgeHiddenMove(s *step) {
+	rules := "the rules of class:" + *s.want.Class + " and class:" + *s.have.Class
+	r.has.noteUnknown(rules + ", so a move between them may give or remove access")
+	key := fsm.Scope(s.Name)
+	use := s.LastUse
+	use.loses = true
+	use.Unknown = r.missing
+	if r.used[s.Name] || len(r.handedOut[key]) > 0 {
+		use.Unknown = "the key has callers, and you may not read " + rules
+	}
+	r.noteGap(use, r.gaps[key].hiding(allActions, time.Time{}))
+}
+
 // judge adds what the record of calls cannot show about actions that a person loses.
 func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions actionSet) {
 	use.loses = true
@@ -225,6 +256,8 @@ func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions ac
 	scope, unrecorded := right.rule.Scope, actions.minus(recordedUses)
 	if right.exact {
 		scope = right.path
+	} else if use.Unknown == "" && !r.has.seesKeys(scope) {
+		use.Unknown = "you may not read all keys in " + string(scope)
 	}
 	if !r.access.actionsOf(right, who.role).and(recordedUses).empty() { // its holder reads a key in order to use it
 		unrecorded = unrecorded.minus(keyReads)
@@ -232,6 +265,7 @@ func (r *callerRecord) judge(use *lastUse, who *person, right *right, actions ac
 	if use.Unknown = cmp.Or(use.Unknown, r.missing, r.doubts[scope]); use.Unknown == "" && !unrecorded.empty() {
 		use.Unknown = "callers of " + unrecorded.String() + " are not recorded"
 	}
+	r.noteGap(use, r.gaps[scope].hiding(actions, right.rule.At.Time())) // no call can use a grant before it exists
 	if use.HandedOut != "" || actions.and(fetching).empty() {
 		return
 	}

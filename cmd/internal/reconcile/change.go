@@ -68,6 +68,7 @@ type change struct {
 	follows    []*edit // must be made first
 	after      *change // must be done first
 	narrows    bool    // it adds grants within those that are removed, so nothing holds it back
+	denies     string  // what it forbids, if it does nothing else
 	issuer     string  // of a template that is removed
 	refusal    error   // why it is kept although the file and the flags take it away
 	deferred   bool    // it is not safe yet

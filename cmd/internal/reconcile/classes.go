@@ -52,7 +52,7 @@ func (p *Plan) planClasses(ctx context.Context) error {
 func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs []string) error {
 	name := want.GetName()
 	check, err := p.client.CheckClass(ctx, &vaultpb.CheckClassRequest{Class: want})
-	if err := unlessDenied(err); err != nil {
+	if err := p.has.tolerate(err, "what the change of class "+name+" does to its keys"); err != nil {
 		return err
 	}
 	if breaks := check.GetBreaks(); len(breaks) > 0 {

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,6 +16,8 @@ import (
 
 // cluster reads each part of a cluster's policy once, and only if it is needed, because the caller may not be allowed to read the others.
 type cluster struct {
+	*visibility
+
 	classes     func() ([]*vaultpb.Class, error)
 	groups      func() ([]groupSpec, error)
 	authorities func() ([]*vaultpb.ForeignAuthority, error)
@@ -34,10 +35,13 @@ type cluster struct {
 }
 
 func newCluster(ctx context.Context, c *client.Client, host Host) cluster {
+	visible := newVisibility(ctx, c)
 	has := cluster{
+		visibility: visible,
+
 		keys:      sync.OnceValues(func() (map[string]keyFacts, error) { return readKeys(ctx, c) }),
-		caller:    sync.OnceValues(func() (caller, error) { return readCaller(ctx, c) }),
-		lockdowns: sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, c) }),
+		caller:    sync.OnceValues(func() (caller, error) { return readCaller(ctx, c, visible) }),
+		lockdowns: sync.OnceValues(func() ([]*vaultpb.Lockdown, error) { return readLockdowns(ctx, c, visible) }),
 		classes: sync.OnceValues(func() ([]*vaultpb.Class, error) {
 			reply, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
 			return reply.GetItems(), err
@@ -72,6 +76,15 @@ func newCluster(ctx context.Context, c *client.Client, host Host) cluster {
 		all, err := has.rules()
 		return grouped(all, func(g *vaultpb.Grant) fsm.Scope { return fsm.Scope(g.GetPath()) }), err
 	})
+	return has
+}
+
+// within returns the part of the cluster that a file is compared with. The access model needs the whole cluster.
+func (has cluster) within(f Folders) cluster {
+	has.rules = governed(f, has.rules, (*vaultpb.Grant).GetPath)
+	has.issuers = governed(f, has.issuers, (*vaultpb.Issuer).GetName)
+	has.lists = governed(f, has.lists, (*vaultpb.AddressList).GetName)
+	has.wallets = governed(f, has.wallets, (*vaultpb.Wallet).GetName)
 	return has
 }
 
@@ -189,27 +202,24 @@ type keyFacts struct {
 	class      string
 	users      []string
 	exportable bool
+	algorithm  string
 }
 
 func readKeys(ctx context.Context, c *client.Client) (map[string]keyFacts, error) {
 	all := map[string]keyFacts{}
 	return all, lookup.EachKey(ctx, c, &vaultpb.ListKeysRequest{}, func(k *vaultpb.Key) {
 		if !fsm.KeyName(k.GetName()).Own() {
-			all[k.GetName()] = keyFacts{k.GetClass(), lookup.UsersOf(k), k.GetExportable() == "yes"}
+			all[k.GetName()] = keyFacts{k.GetClass(), lookup.UsersOf(k), k.GetExportable() == "yes", k.GetAlgorithm()}
 		}
 	})
 }
 
-// caller is who makes the plan. Lists silently leave out what the caller may not read.
-type caller struct {
-	who                 fsm.Who
-	seesKeys, seesRules bool // all of them
-}
+// caller is who makes the plan.
+type caller struct{ who fsm.Who }
 
-func readCaller(ctx context.Context, c *client.Client) (caller, error) {
-	keys, errKeys := c.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadKey), Path: string(fsm.Everything)})
-	rules, errRules := c.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadGrants), Path: string(fsm.Everything)})
-	return caller{fsm.Who(keys.GetWho()), keys.GetAllowed(), rules.GetAllowed()}, cmp.Or(unlessDenied(errKeys), unlessDenied(errRules))
+func readCaller(ctx context.Context, c *client.Client, visible *visibility) (caller, error) {
+	reply, err := c.Explain(ctx, &vaultpb.ExplainRequest{Action: string(fsm.ReadKey), Path: string(fsm.Everything)})
+	return caller{fsm.Who(reply.GetWho())}, visible.tolerate(err, "your own permissions")
 }
 
 // applier returns who will make the changes. An auditor plans for an administrator. Only the role matters.

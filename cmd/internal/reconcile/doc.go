@@ -8,4 +8,6 @@
 //
 // Nothing is remembered between runs: a second run plans what is left, and sends the same commands again, which is how the cluster
 // recognises an approved request.
+//
+// DESIGN.md has the invariants and the vocabulary of the model.
 package reconcile

@@ -32,20 +32,27 @@ func values(texts []string) []any {
 }
 
 // Export returns every section but the keys. An empty section is written too, so that apply notices what is added to it later.
-func Export(ctx context.Context, c *client.Client, host Host) (sections document.Object, _ error) {
-	has, d := newCluster(ctx, c, host), sectionEntries{}
-	if err := d.addAccess(has); err != nil {
-		return nil, err
+// complete is false if the cluster may have left out keys or rules that the caller may not read.
+func Export(ctx context.Context, c *client.Client, host Host, folders Folders) (sections document.Object, complete bool, _ error) {
+	has := newCluster(ctx, c, host).within(folders)
+	d := sectionEntries{}
+	order := []string{"denies", "grants", "templates", "address_lists", "wallets"}
+	if folders.clusterWide() {
+		order = append([]string{"classes", "groups", "providers", "external_cas", "approvals"}, order...)
+		if err := d.addAccess(has); err != nil {
+			return nil, false, err
+		}
 	}
-	if err := d.addOfKeys(ctx, host, has); err != nil {
-		return nil, err
+	if err := cmp.Or(d.addRules(has), d.addOfKeys(ctx, host, has)); err != nil {
+		return nil, false, err
 	}
-	for _, name := range []string{
-		"classes", "groups", "providers", "external_cas", "approvals", "denies", "grants", "templates", "address_lists", "wallets",
-	} {
+	if entry := folders.entry(); len(entry) > 0 {
+		sections = sections.With("folders", entry)
+	}
+	for _, name := range order {
 		sections = sections.With(name, append([]any{}, d[name]...))
 	}
-	return sections, nil
+	return sections, every(folders.roots(), has.seesAll), nil
 }
 
 func (d sectionEntries) addAccess(has cluster) error {
@@ -53,8 +60,7 @@ func (d sectionEntries) addAccess(has cluster) error {
 	groups, errGroups := has.groups()
 	authorities, errAuthorities := has.authorities()
 	approvals, errApprovals := has.approvals()
-	rules, errRules := has.rules()
-	if err := cmp.Or(errClasses, errGroups, errAuthorities, errApprovals, errRules); err != nil {
+	if err := cmp.Or(errClasses, errGroups, errAuthorities, errApprovals); err != nil {
 		return err
 	}
 	for _, class := range classes {
@@ -72,6 +78,11 @@ func (d sectionEntries) addAccess(has cluster) error {
 	for _, rule := range approvals {
 		d.add("approvals", approvalForm.write(rule))
 	}
+	return nil
+}
+
+func (d sectionEntries) addRules(has cluster) error {
+	rules, err := has.rules()
 	for _, g := range rules {
 		entry := grantForm.write(g)
 		if g.GetReviewAfter().AsDuration() == fsm.DefaultReviewAfter {
@@ -79,7 +90,7 @@ func (d sectionEntries) addAccess(has cluster) error {
 		}
 		d.add(map[bool]string{false: "grants", true: "denies"}[g.GetDeny()], entry)
 	}
-	return nil
+	return err
 }
 
 func (d sectionEntries) addOfKeys(ctx context.Context, host Host, has cluster) error {

@@ -25,18 +25,19 @@ const MaxFile = 32 << 20
 // file is what export writes and apply reads. A section that is nil was left out, and apply does not look at that part of the cluster.
 // The tags are for the schema.
 type file struct {
-	Cluster   *string     `yaml:"cluster" about:"The ID of the only cluster that the file may be applied to."`
-	Classes   []entry     `yaml:"classes" about:"Custom classes, each with all of its controls."`
-	Groups    []groupSpec `yaml:"groups" about:"The cluster's own groups."`
-	Providers []entry     `yaml:"providers" about:"OpenID Connect providers and other issuers of tokens, without their secrets."`
-	External  []entry     `yaml:"external_cas" about:"External CAs whose client certificates the cluster accepts."`
-	Approvals []entry     `yaml:"approvals" about:"Cluster-wide rules on which operations need approval."`
-	Denies    []entry     `yaml:"denies" about:"Deny rules, which override any grant or role."`
-	Grants    []entry     `yaml:"grants" about:"Grants of actions or roles on a path."`
-	Templates []entry     `yaml:"templates" about:"What each CA may issue."`
-	Lists     []listSpec  `yaml:"address_lists" about:"Lists of addresses that wallets allow or deny."`
-	Wallets   []rulesSpec `yaml:"wallets" about:"The rules of wallets that exist."`
-	Keys      []Spec      `yaml:"keys" about:"Keys, without their material."`
+	Cluster   *string      `yaml:"cluster" about:"The ID of the only cluster that the file may be applied to."`
+	Folders   *foldersSpec `yaml:"folders" about:"The folders that the file governs or leaves out. The default is the whole cluster."`
+	Classes   []entry      `yaml:"classes" about:"Custom classes, each with all of its controls."`
+	Groups    []groupSpec  `yaml:"groups" about:"The cluster's own groups."`
+	Providers []entry      `yaml:"providers" about:"OpenID Connect providers and other issuers of tokens, without their secrets."`
+	External  []entry      `yaml:"external_cas" about:"External CAs whose client certificates the cluster accepts."`
+	Approvals []entry      `yaml:"approvals" about:"Cluster-wide rules on which operations need approval."`
+	Denies    []entry      `yaml:"denies" about:"Deny rules, which override any grant or role."`
+	Grants    []entry      `yaml:"grants" about:"Grants of actions or roles on a path."`
+	Templates []entry      `yaml:"templates" about:"What each CA may issue."`
+	Lists     []listSpec   `yaml:"address_lists" about:"Lists of addresses that wallets allow or deny."`
+	Wallets   []rulesSpec  `yaml:"wallets" about:"The rules of wallets that exist."`
+	Keys      []Spec       `yaml:"keys" about:"Keys, without their material."`
 }
 
 // forms has the form of each section whose entries are messages of the API.
@@ -75,6 +76,7 @@ type rulesSpec struct {
 // File is a file that was checked as far as that is possible without a cluster. Its sections are nil where the file's are.
 type File struct {
 	cluster             string // empty: any
+	folders             Folders
 	onlyKeys            bool
 	classes             []*vaultpb.Class
 	groups              []groupSpec
@@ -124,6 +126,7 @@ func Parse(text []byte) (*File, error) {
 			return templateName(t.GetName(), t.GetTemplate()), fsm.ValidKeyName(t.GetName())
 		}),
 		validGroups(f.Groups), validLists(f.Lists), p.readWallets(f.Wallets), validSpecs(f.Keys),
+		p.readFolders(f.Folders),
 	))
 }
 

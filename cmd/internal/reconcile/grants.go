@@ -71,7 +71,7 @@ func (p *Plan) compareRules(ctx context.Context) (diff ruleDiff, _ error) {
 	if p.want.grants == nil && p.want.denies == nil {
 		return diff, nil
 	}
-	all, err := p.has.rules()
+	all, err := p.governs.rules()
 	if err != nil {
 		return diff, err
 	}
@@ -119,6 +119,7 @@ func (p *Plan) planRules(diff ruleDiff) error {
 			continue
 		}
 		c := p.add(ofDeny, g.GetId(), create, restricts, nil).note("rule", ruleText(g)).need(needs...).provide(subject(ofRules, g.GetWho()))
+		c.denies = ruleText(g)
 		denies[g.GetId()] = guard(p, c, []addition{{grant: g}}, addition.fact, p.sendAdditions)
 	}
 	p.findReplaced(grants, diff.extra)

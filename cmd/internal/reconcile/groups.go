@@ -13,6 +13,9 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
+// unknownNames needs no assumption, because the cluster refuses a change that names nobody.
+const unknownNames = "whether the identities, groups and providers that the file adds exist"
+
 // needsOf returns the groups and authorities that a change depends on. It refuses names that neither the cluster nor the file has.
 func (p *Plan) needsOf(groups []string, people ...string) (needs []string, _ error) {
 	groups = slices.Clone(groups)
@@ -22,7 +25,7 @@ func (p *Plan) needsOf(groups []string, people ...string) (needs []string, _ err
 			all, err := p.has.authorities()
 			if err == nil && cmp.Or(named(all, name), named(p.want.providers, name), named(p.want.external, name)) == nil {
 				return nil, badArgument(fmt.Sprintf("%s: neither the cluster nor the file has a provider or external CA %s", who, name), "")
-			} else if err := unlessDenied(err); err != nil {
+			} else if err := p.has.tolerate(err, unknownNames); err != nil {
 				return nil, err
 			}
 			needs = append(needs, subject(ofAuthority, name))
@@ -36,7 +39,7 @@ func (p *Plan) needsOf(groups []string, people ...string) (needs []string, _ err
 		all, err := p.has.groups()
 		if err == nil && name != fsm.CustodiansGroup && cmp.Or(groupNamed(all, name), groupNamed(p.want.groups, name)) == nil {
 			return nil, badArgument("neither the cluster nor the file has a group "+name, "")
-		} else if err := unlessDenied(err); err != nil {
+		} else if err := p.has.tolerate(err, unknownNames); err != nil {
 			return nil, err
 		}
 		needs = append(needs, subject(ofGroup, name))
@@ -53,7 +56,7 @@ func (p *Plan) checkName(who fsm.Who) error {
 	p.checked[string(who)] = true
 	holders, err := p.has.holders()
 	if err != nil || holders[string(who)] {
-		return unlessDenied(err)
+		return p.has.tolerate(err, unknownNames)
 	}
 	if err := p.has.tryName(who); kind.Of(err) == kind.NotFound {
 		return kind.New(kind.NotFound, err.Error(), map[string]string{kind.MetaTry: "conclave client-cert list, and conclave token list"})
@@ -62,10 +65,13 @@ func (p *Plan) checkName(who fsm.Who) error {
 }
 
 // standing says which groups give their members something, and which are denied something.
-type standing struct{ gives, denied, approves names }
+type standing struct {
+	gives, denied, approves names
+	partial                 bool // rules or wallets that the caller may not read may also name a group
+}
 
 func (p *Plan) standing() (standing, error) {
-	s := standing{names{}, names{}, names{}}
+	s := standing{gives: names{}, denied: names{}, approves: names{}}
 	rules, errRules := p.has.rules()
 	approvals, errApprovals := p.has.approvals()
 	classes, errClasses := p.has.classes()
@@ -87,7 +93,12 @@ func (p *Plan) standing() (standing, error) {
 	for _, name := range approvers {
 		s.gives[name], s.approves[name] = true, true
 	}
-	return s, cmp.Or(errRules, unlessDenied(errApprovals), errClasses, unlessDenied(errWallets))
+	const what = "what membership of a group allows and forbids"
+	s.partial = errApprovals != nil || errWallets != nil || !p.has.seesAll(fsm.Everything)
+	if s.partial {
+		p.has.noteUnknown(what)
+	}
+	return s, cmp.Or(errRules, p.has.tolerate(errApprovals, what), errClasses, p.has.tolerate(errWallets, what))
 }
 
 func (p *Plan) planGroups(ctx context.Context) error {
@@ -137,6 +148,9 @@ func (p *Plan) addMembers(s standing, have *groupSpec, want groupSpec) error {
 	if err == nil && len(add) > 0 {
 		c := p.add(ofGroup, want.Name, action, effectOf(s.denied[want.Name], s.gives[want.Name]), nil).
 			note("members", "add "+strings.Join(add, ", ")).need(needs...).provide(subject(ofGroup, want.Name))
+		if c.Effect == restricts {
+			c.denies = strings.Join(add, ", ") + " in @" + want.Name
+		}
 		guard(p, c, add, memberOf(want.Name), func(ctx context.Context, ready []string) error {
 			return p.changeGroup(&vaultpb.ChangeGroupRequest{Name: want.Name, Add: ready})(ctx)
 		})

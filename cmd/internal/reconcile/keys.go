@@ -239,7 +239,7 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 	case guarded && p.want.onlyKeys && (p.DryRun || !p.ChangeRights):
 		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+s.seeMove(), nil)
 	case len(check.GetBreaks())+len(check.GetFollows()) > 0:
-		return s.errByHand()
+		return s.errByHand(check)
 	case len(lowered) > 0 && !guarded && p.Reason == "" && !p.DryRun:
 		return badArgument("its new class lowers "+strings.Join(lowered, ", ")+", which needs --reason", "")
 	}
@@ -276,7 +276,13 @@ func (s *step) seeMove() string {
 	return ": see " + suggest.Command("conclave key set-class %s %s --dry-run", s.Name, *s.want.Class)
 }
 
-func (s *step) errByHand() error {
+func (s *step) errByHand(check *vaultpb.CheckClassReply) error {
+	for _, effect := range check.GetFollows() {
+		if slices.Contains([]string{"recipient_period", "data_lifetime", "auto_destroy"}, effect.GetControl()) {
+			return conflict(fmt.Sprintf("its new class would affect version %d at once (%s), so move it by hand%s",
+				effect.GetVersion(), effect.GetWhy(), s.seeMove()))
+		}
+	}
 	return conflict("it does not fit its new class, or would be rotated or deactivated at once, so move it by hand" + s.seeMove())
 }
 
@@ -427,7 +433,7 @@ func (p *Plan) writeKey(ctx context.Context, s *step) (err error) {
 			if check, err := p.checkMove(ctx, s); err != nil {
 				return err
 			} else if len(check.GetBreaks())+len(check.GetFollows()) > 0 {
-				return s.errByHand()
+				return s.errByHand(check)
 			}
 		}
 		err = p.send(ctx, func(reason string) (err error) {

@@ -19,10 +19,11 @@ const unknownUse dependence.Obstacle = "unknown"
 
 // lastUse is what the nodes have recorded of the access that a removal takes away.
 type lastUse struct {
-	Last      *call                 `json:"last"`       // through what is removed
-	CutOff    []*call               `json:"cut_off"`    // each caller's latest call that the file no longer allows
-	HandedOut string                `json:"handed_out"` // a key or path that a client fetches, and may need at its next start
-	Unknown   string                `json:"unknown"`    // why there may be other callers
+	Last      *call                 `json:"last"`          // through what is removed
+	CutOff    []*call               `json:"cut_off"`       // each caller's latest call that the file no longer allows
+	HandedOut string                `json:"handed_out"`    // a key or path that a client fetches, and may need at its next start
+	Unknown   string                `json:"unknown"`       // why there may be other callers
+	Gap       string                `json:"gap,omitempty"` // that may hide callers, also if it is accepted
 	Obstacles []dependence.Obstacle `json:"obstacles"`
 
 	cutOff   map[string]*call
@@ -104,6 +105,8 @@ func (u *lastUse) String() string {
 	}
 	if u.Unknown != "" {
 		parts = append(parts, "unknown: "+u.Unknown)
+	} else if u.Gap != "" {
+		parts = append(parts, "accepted: "+u.Gap)
 	}
 	return strings.Join(parts, "; ")
 }
@@ -138,14 +141,25 @@ func (p *Plan) removals() (all []removal) {
 }
 
 // InUse returns an error if Options.IdleFor forbids a removal of the plan.
-func (p *Plan) InUse() error {
+func (p *Plan) InUse() error { return p.inUse("nothing was done") }
+
+func (p *Plan) inUse(outcome string) error {
 	stopped := slices.DeleteFunc(p.removals(), func(r removal) bool { return len(r.use.Obstacles) == 0 })
 	if p.IdleFor == 0 || len(stopped) == 0 {
 		return nil
 	}
-	why := fmt.Sprintf("--idle-for stops %s that may cut someone off, such as %s (%s); nothing was done",
-		plain.Count(len(stopped), "removal"), stopped[0].name, stopped[0].use)
-	const try = "add what must stay to the file; to cut someone off, add a deny rule for what they lose, " +
+	why := fmt.Sprintf("--idle-for stops %s that may cut someone off, such as %s (%s); %s",
+		plain.Count(len(stopped), "removal"), stopped[0].name, stopped[0].use, outcome)
+	try := "add what must stay to the file; to cut someone off, add a deny rule for what they lose, " +
 		"or run the same command without --idle-for"
+	if !p.AcceptGaps && slices.ContainsFunc(stopped, func(r removal) bool { return r.use.Gap != "" }) {
+		try += "; --accept-gaps goes by the callers that are recorded"
+	}
+	if waiting := p.WaitingDenies(); len(waiting) > 0 {
+		why += "; these denies are NOT in force: " + someOf(waiting)
+		if !p.ApplyDenies {
+			try += "; --apply-denies puts the denies in force meanwhile"
+		}
+	}
 	return kind.New(kind.Conflict, why, map[string]string{kind.MetaTry: try})
 }

@@ -21,6 +21,7 @@ type leavers struct {
 	denied, gives, approves bool // what the group stands for now
 	lifted                  bool // --lift names the group
 	empties                 bool
+	partial                 bool // see standing
 }
 
 func (p *Plan) findLeavers(s standing, have groupSpec, want *groupSpec) {
@@ -34,6 +35,7 @@ func (p *Plan) findLeavers(s standing, have groupSpec, want *groupSpec) {
 			p.access.planRemoval(memberOf(name)(who))
 		}
 	}
+	l.partial = s.partial
 	p.leavers = append(p.leavers, l)
 }
 
@@ -59,6 +61,8 @@ func (p *Plan) leave(l leavers, members []string, e effect, remark string) {
 	}
 	if l.approves {
 		unknown = "the group approves requests, which is not a use of a key"
+	} else if l.partial {
+		unknown = "you may not read all keys and grants"
 	}
 	c := p.add(ofGroup, l.group, action, e, nil).note("members", "remove "+strings.Join(members, ", ")+remark).removesAccess(unknown)
 	c.need(subject(ofGroup, l.group), subject(ofApprovers, l.group)) // the cluster refuses to leave a rule with too few approvers
@@ -107,7 +111,7 @@ func (p *Plan) leaveDeniedGroup(l leavers) {
 
 // escapes says why a member may gain access by leaving a group, or returns "".
 func (p *Plan) escapes(leave *edit) string {
-	if caller, _ := p.has.caller(); !caller.seesKeys || !caller.seesRules { // modelAccess has checked the error
+	if !p.has.seesAll(fsm.Everything) {
 		return "you may not read all keys and grants, and so cannot tell what leaving its denies would allow"
 	}
 	a, who := p.access, leave.member

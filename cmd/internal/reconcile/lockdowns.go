@@ -10,17 +10,14 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// readLockdowns returns none to a caller who may not list them, such as a team's officer.
-func readLockdowns(ctx context.Context, c *client.Client) ([]*vaultpb.Lockdown, error) {
+// readLockdowns returns none to a caller who may not list them, such as a team's officer. lockdownsLeft then
+// assumes the worst.
+func readLockdowns(ctx context.Context, c *client.Client, visible *visibility) ([]*vaultpb.Lockdown, error) {
 	reply, err := c.ListLockdowns(ctx, &vaultpb.ListLockdownsRequest{})
-	if kind.Of(err) == kind.Denied {
-		return nil, nil
-	}
-	return reply.GetItems(), err
+	return reply.GetItems(), visible.tolerate(err, "the lockdowns")
 }
 
 // selects reports whether a lockdown covers the key by its class or a label. A description has no owner, and so cannot change it.
@@ -111,6 +108,6 @@ func LockdownsLeftByMove(ctx context.Context, c *client.Client, name, class stri
 	if err != nil || reply.GetKey().GetLockdown() == "" {
 		return nil, err
 	}
-	all, err := readLockdowns(ctx, c)
+	all, err := readLockdowns(ctx, c, newVisibility(ctx, c))
 	return lockdownsLeft(reply.GetKey(), Spec{Class: &class}, all), err
 }

@@ -19,6 +19,7 @@ type Options struct {
 	Lift                        []string
 	IdleFor                     time.Duration // zero: Plan.InUse stops nothing
 	DryRun, ChangeRights, Prune bool
+	AcceptGaps, ApplyDenies     bool
 }
 
 // Host does the work that a plan shares with the single commands.

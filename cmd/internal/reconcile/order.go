@@ -73,7 +73,8 @@ func (p *Plan) planBridges() {
 				continue
 			}
 			for _, r := range e.group.rights {
-				if !r.rule.Deny && r.move.edit == nil && r.holds(before, false) {
+				prunable := p.want.folders.Governs(string(r.rule.Scope)) // by the next run, if this one is interrupted
+				if prunable && !r.rule.Deny && r.move.edit == nil && r.holds(before, false) {
 					e.copies = append(e.copies, r)
 					text := ruleText(grantOf(e.copyOf(r))) + " (only if the changes wait for each other)"
 					c.Changes = append(c.Changes, Difference{Field: "temporary grant", Change: text, Rights: true})

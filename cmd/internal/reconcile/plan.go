@@ -43,6 +43,7 @@ type Plan struct {
 	client  *client.Client
 	want    *File
 	has     cluster
+	governs cluster // the part of has that is in the file's folders
 	changes []*change
 	keys    *keyPlan
 	classes map[string]*vaultpb.Class // that the plan creates or changes
@@ -59,12 +60,15 @@ type Plan struct {
 // not apply to the other changes of the same file.
 func (p *Plan) plan(ctx context.Context) error {
 	for _, section := range []func(context.Context) error{
-		p.checkCluster, p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys, p.planTemplates, p.planWallets,
-		p.planAccess, p.pruneLists, p.pruneClasses, p.planApprovals, p.planLastUses,
+		p.checkCluster, p.checkFolders, p.planAuthorities, p.planGroups, p.planClasses, p.planLists, p.planKeys,
+		p.planTemplates, p.planWallets, p.planAccess, p.pruneLists, p.pruneClasses, p.planApprovals, p.planLastUses,
 	} {
 		if err := section(ctx); err != nil {
 			return err
 		}
+	}
+	for _, what := range p.has.unknowns() {
+		p.Say("note: with your permissions, this is unknown: %s", what)
 	}
 	for _, name := range p.Lift {
 		if !p.lifted[name] && len(p.keys.Steps) == 0 { // a key may have used it
@@ -89,7 +93,7 @@ func (p *Plan) checkCluster(ctx context.Context) error {
 func (p *Plan) planAccess(ctx context.Context) error {
 	diff, err := p.compareRules(ctx)
 	if err == nil {
-		err = p.modelAccess(diff.fresh)
+		err = p.modelAccess(ctx, diff.fresh)
 	}
 	if err != nil {
 		return err
@@ -181,14 +185,6 @@ func errOf[R any](_ R, err error) error { return err }
 
 func invalid(of, name string, err error) error {
 	return badArgument(fmt.Sprintf("%s %s: %v", of, name, err), "")
-}
-
-// unlessDenied is for reading what only improves a plan. The cluster still checks the change itself.
-func unlessDenied(err error) error {
-	if k := kind.Of(err); k == kind.Denied || k == kind.Unsupported { // a node of release 0.1 has no rules or groups
-		return nil
-	}
-	return err
 }
 
 func (p *Plan) planKeys(ctx context.Context) (err error) {

@@ -215,6 +215,7 @@ type trial struct {
 	from, to *File
 	options  Options
 	leaver   leaver
+	lead     *lead // nil: an administrator applies the whole file
 	was, is  map[question][]*fsm.Grant
 	// assured is the part of is that no kept membership can deny.
 	assured map[question][]*fsm.Grant
@@ -232,10 +233,21 @@ type fault struct {
 	committed bool
 }
 
+func (x trial) newPlan() *Plan {
+	as := x.client
+	file := x.to
+	if x.lead != nil {
+		as = x.lead.client
+		file = x.lead.file
+	}
+	p, err := New(x.t.Context(), as, file, x.options)
+	x.must(err)
+	return p
+}
+
 // apply runs the planner with a fault at one of its writes, and checks the access after each. It returns how many there were.
 func (x trial) apply(faultAt int, f fault) (writes int, err error) {
-	p, err := New(x.t.Context(), x.client, x.to, x.options)
-	x.must(err)
+	p := x.newPlan()
 	shown, _, _ := p.Describe()
 	var lock sync.Mutex
 	var refused []string
@@ -303,6 +315,9 @@ func (x trial) checkEnd(result error, refused []string) {
 			needed[g] = true
 		}
 	}
+	if x.lead != nil && result != nil { // a lead's removal also waits for what only may be its replacement
+		return
+	}
 	for g := range needed {
 		mayStay[g.ID()] = true
 	}
@@ -342,14 +357,17 @@ func (c testCluster) newTrial(from, to string, lift bool, l leaver) trial {
 
 // checkPair applies a file without a fault, and then with a fault at each write and a second run. It returns the first result.
 func (c testCluster) checkPair(from, to string, lift bool, l leaver) error {
-	x := c.newTrial(from, to, lift, l)
+	return c.newTrial(from, to, lift, l).checkFaults()
+}
+
+func (x trial) checkFaults() error {
 	writes, result := x.apply(0, fault{})
 	if result != nil && kind.Of(result) != kind.Conflict {
 		x.fail("without a fault: %v", result)
 	}
-	for at := 1; at <= writes && !c.t.Failed(); at++ {
+	for at := 1; at <= writes && !x.t.Failed(); at++ {
 		for _, f := range []fault{{kind: kind.NeedsApproval}, {kind: kind.InvalidArgument, committed: at%2 == 0}} {
-			c.force(x.from)
+			x.force(x.from)
 			if n, err := x.apply(at, f); n >= at && result == nil && kind.Of(err) != f.kind {
 				x.fail("with %v at write %d: %v", f, at, err)
 			}

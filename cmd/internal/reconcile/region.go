@@ -23,7 +23,7 @@ type region struct {
 	from                      []netip.Prefix // any of them
 	hours                     []*week        // all of them
 	context                   []fsm.Label
-	groups                    []string // of a provider or an external CA, whose members the cluster does not know
+	groups                    []string // whose members are unknown: those of a provider or an external CA, and opaque ones
 }
 
 // contains may answer false if it cannot tell, as for hours in different time zones.

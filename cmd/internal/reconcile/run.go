@@ -19,14 +19,20 @@ type runner struct {
 	stopped   error // that every further write would meet
 }
 
-// run repeats the stages while they make deferred changes safe. Weaker approval rules come last, so that they apply to no other change.
-func (p *Plan) run(ctx context.Context) error {
-	r := runner{Plan: p, providers: map[string][]*change{}}
-	for _, c := range p.changes {
+// newRunner returns a runner that meets the needs of a change only with the given changes.
+func newRunner(p *Plan, providers []*change) *runner {
+	r := &runner{Plan: p, providers: map[string][]*change{}}
+	for _, c := range providers {
 		for _, what := range c.provides {
 			r.providers[what] = append(r.providers[what], c)
 		}
 	}
+	return r
+}
+
+// run repeats the stages while they make deferred changes safe. Weaker approval rules come last, so that they apply to no other change.
+func (p *Plan) run(ctx context.Context) error {
+	r := newRunner(p, p.changes)
 	var holds *change
 	for again := true; again; {
 		writes := p.access.writes

@@ -17,7 +17,7 @@ func (p *Plan) planTemplates(ctx context.Context) error {
 	if p.want.templates == nil {
 		return nil
 	}
-	issuers, err := p.has.issuers()
+	issuers, err := p.governs.issuers()
 	if err != nil {
 		return err
 	}

@@ -52,13 +52,13 @@ func when(is bool, text string) []string {
 
 // Omissions lists what the plan has not compared. A part that cannot be read is reported as unknown, and is no error.
 func (p *Plan) Omissions() []Omission {
-	all := slices.Concat(p.omittedSections(), p.omittedOfKeys())
+	all := slices.Concat(p.want.folders.omissions(), p.omittedSections(), p.omittedOfKeys())
 	for _, l := range p.want.lists {
 		if l.Addresses == nil {
 			all = append(all, Omission{What: "the addresses of list " + l.Name, Open: []string{}})
 		}
 	}
-	if caller, err := p.has.caller(); err != nil || !caller.seesKeys || !caller.seesRules {
+	if !every(p.want.folders.roots(), p.has.seesAll) {
 		all = append(all, Omission{What: "keys and rules that you may not read", Open: []string{}, Unknown: "ask an auditor to check"})
 	}
 	return append(all, Omission{What: "credentials, which no file has; an administrator needs no grant", Open: []string{}})
@@ -66,22 +66,25 @@ func (p *Plan) Omissions() []Omission {
 
 func (p *Plan) omittedSections() (all []Omission) {
 	want := p.want
+	wide := want.folders.clusterWide()
 	if want.grants == nil {
-		all = append(all, omission("grants", p.has.rules, func(g *vaultpb.Grant) []string { return when(!g.GetDeny(), "grant "+ruleText(g)) }))
+		all = append(all, omission("grants", p.governs.rules, func(g *vaultpb.Grant) []string {
+			return when(!g.GetDeny(), "grant "+ruleText(g))
+		}))
 	}
-	if want.groups == nil {
+	if wide && want.groups == nil {
 		all = append(all, omission("groups", p.has.groups, func(g groupSpec) []string {
 			return when(len(g.Members) > 0, "@"+g.Name+" ("+strings.Join(g.Members, ", ")+")")
 		}))
 	}
-	for _, name := range slices.Concat(when(want.providers == nil, "providers"), when(want.external == nil, "external_cas")) {
+	for _, name := range slices.Concat(when(wide && want.providers == nil, "providers"), when(wide && want.external == nil, "external_cas")) {
 		all = append(all, omission(name, p.has.authorities, func(a *vaultpb.ForeignAuthority) []string {
 			section, of := sectionOf(a)
 			return when(section == name, subject(of, a.GetName()))
 		}))
 	}
 	if want.templates == nil {
-		all = append(all, omission("templates", p.has.issuers, func(ca *vaultpb.Issuer) (open []string) {
+		all = append(all, omission("templates", p.governs.issuers, func(ca *vaultpb.Issuer) (open []string) {
 			for _, t := range ca.GetTemplates() {
 				open = append(open, subject(ofTemplate, templateName(ca.GetName(), t)))
 			}
@@ -89,18 +92,18 @@ func (p *Plan) omittedSections() (all []Omission) {
 		}))
 	}
 	if want.lists == nil {
-		all = append(all, omission("address_lists", p.has.lists, func(l *vaultpb.AddressList) []string {
+		all = append(all, omission("address_lists", p.governs.lists, func(l *vaultpb.AddressList) []string {
 			return when(l.GetKind() != wallet.DenyList, subject(ofList, l.GetName()))
 		}))
 	}
 	described := grouped(want.wallets, (*vaultpb.SetWalletRulesRequest).GetName)
-	if o := omission("wallets", p.has.wallets, func(w *vaultpb.Wallet) []string {
+	if o := omission("wallets", p.governs.wallets, func(w *vaultpb.Wallet) []string {
 		return when(described[w.GetName()] == nil, "the rules of "+w.GetName())
 	}); len(o.Open) > 0 || o.Unknown != "" {
 		all = append(all, o)
 	}
 	for _, name := range slices.Concat(
-		when(want.denies == nil, "denies"), when(want.approvals == nil, "approvals"), when(want.classes == nil, "classes"),
+		when(want.denies == nil, "denies"), when(wide && want.approvals == nil, "approvals"), when(wide && want.classes == nil, "classes"),
 	) {
 		all = append(all, Omission{What: name, Open: []string{}})
 	}
@@ -117,6 +120,9 @@ func (p *Plan) omittedOfKeys() (all []Omission) {
 	described := grouped(p.want.keys, func(s Spec) string { return s.Name })
 	lacking, open := map[string][]string{}, map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		if !p.want.folders.Governs(name) {
+			continue
+		}
 		k, spec := keys[name], Spec{}
 		if specs := described[name]; specs != nil {
 			spec = specs[0]

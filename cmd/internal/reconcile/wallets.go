@@ -61,7 +61,7 @@ func (p *Plan) pruneLists(context.Context) error {
 	if p.want.lists == nil {
 		return nil
 	}
-	all, err := p.has.lists()
+	all, err := p.governs.lists()
 	for _, have := range all {
 		name := have.GetName()
 		if slices.ContainsFunc(p.want.lists, func(l listSpec) bool { return l.Name == name }) {

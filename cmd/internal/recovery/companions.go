@@ -16,6 +16,10 @@ type Companions struct {
 	Increment, Restrictions string
 	// Keys and Revocations are the times up to which the files have them.
 	Keys, Revocations time.Time
+	// State describes the backup as its increment brings it forward.
+	State backup.Manifest
+	// Events is the size of the log up to which the files have the restrictions.
+	Events uint64
 }
 
 // Inspect makes every check of a backup and its companions that a restore makes before it asks the custodians.
@@ -32,8 +36,9 @@ func Inspect(path string, tell Progress) (c Companions, err error) {
 	if err := r.openFiles(path, logs, nil); err != nil {
 		return c, err
 	}
-	c = Companions{Increment: r.incrementPath, Keys: r.saved.Time, Revocations: r.saved.Time}
+	c = Companions{Increment: r.incrementPath, Keys: r.saved.Time, Revocations: r.saved.Time, State: r.saved, Events: r.saved.Log.Size}
 	for _, l := range r.later {
+		c.Events = max(c.Events, l.size)
 		if c.Restrictions = l.path; l.until.Time().After(c.Revocations) {
 			c.Revocations = l.until.Time()
 		}
@@ -60,14 +65,32 @@ func (r *Restoration) openFiles(path string, logs []string, logKeys []*datakey.K
 		return err
 	}
 	for _, log := range logs {
-		l, err := openLater(log, r.file.Manifest(), logKeys)
-		if err != nil {
-			return r.unusable(log, err)
+		if folders := nodeFolders(log); folders != nil {
+			err = r.addArchive(folders, logKeys)
+		} else if backupFiles(log) != nil {
+			err = r.addBackupDirectory(log, logKeys)
+		} else {
+			err = r.addLog(log, logKeys)
 		}
+		if err != nil {
+			return err
+		}
+	}
+	r.tellShortfalls()
+	return nil
+}
+
+// addLog adds a later file or one node's log, unless it ends before the backup.
+func (r *Restoration) addLog(log string, logKeys []*datakey.Key) error {
+	switch l, err := openLater(log, r.file.Manifest(), logKeys); {
+	case errors.Is(err, errOlder):
+		r.tell.of(OlderLog{log})
+	case err != nil:
+		return r.unusable(log, err)
+	default:
 		l.path = log
 		r.later = append(r.later, l)
 	}
-	r.tellShortfalls()
 	return nil
 }
 

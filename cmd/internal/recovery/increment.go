@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"errors"
+	"fmt"
 	"os"
 
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
@@ -23,6 +24,9 @@ type Incremented struct {
 
 func (Incremented) event() {}
 
+const chooseBackup = "an increment works only with its own backup; to find the pair that reaches furthest, pass all nodes' " +
+	"backup directories to: conclave backup verify"
+
 // takeIncrement looks for an increment among the later files, and returns the others. From then on the restoration is that of a backup
 // of the increment's state.
 func (r *Restoration) takeIncrement(logs []string) (others []string, err error) {
@@ -35,6 +39,8 @@ func (r *Restoration) takeIncrement(logs []string) (others []string, err error) 
 			others = append(others, path)
 		case !f.Manifest().IsIncrement():
 			others, err = append(others, path), f.Close()
+		case f.Manifest().Base != r.file.Manifest().Digest:
+			err = errors.Join(fmt.Errorf("%w (%s)", f.Manifest().Continues(r.file.Manifest()), chooseBackup), f.Close())
 		case r.increment != nil:
 			err = errors.Join(errors.New("it is a second increment: give only the newest, which has all of the earlier ones"), f.Close())
 		default:

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -69,8 +70,26 @@ func openLater(path string, saved backup.Manifest, logKeys []*datakey.Key) (late
 	if errors.Is(err, proof.ErrArchived) && report.Checkpoint.Cluster == saved.Cluster { // it cannot be held against the backup; a known node has signed it
 		err = nil
 	}
+	if err != nil { // an export that is only too short verifies by itself
+		alone, invalid := proof.Verify(io.NewSectionReader(f, 0, math.MaxInt64), "", proof.Trust{Keys: keys})
+		if invalid == nil && alone.Checkpoint.Cluster == saved.Cluster && alone.Checkpoint.Size < saved.Log.Size {
+			err = tooShort(alone.Checkpoint.Size, fsm.TimeOf(alone.Last), nil, saved)
+		}
+	}
 	l.first, l.until = report.First, fsm.TimeOf(report.Last)
 	return l.done(), err
+}
+
+// errOlder: an intact log ends before the backup, as an archive usually does just after one.
+var errOlder = errors.New("its log is older than the backup")
+
+// tooShort is the error for a log with fewer events than the backup. Such a log may still hide revocations if it is damaged, or if its
+// last event is newer than the backup and so belongs to another history.
+func tooShort(size uint64, until fsm.Time, damage error, saved backup.Manifest) error {
+	if damage == nil && until <= fsm.TimeOf(saved.Time) {
+		return errOlder
+	}
+	return errors.Join(fmt.Errorf("its log ends with event %d, before the backup's %d", size, saved.Log.Size), damage)
 }
 
 // inClear is a later file whose events anybody reads.
@@ -122,7 +141,7 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 	}
 	log := archive.EventsIn(dir)
 	if _, err := os.Stat(log); err != nil {
-		return later{}, fmt.Errorf("not a node's data directory: %w", err)
+		return later{}, fmt.Errorf("not a node's data or backup directory, and not an archive with a lifecycle log: %w", err)
 	}
 	m, _ := datadir.LoadMembership(dir) // an error leaves m empty, and the log may be good all the same
 	var incomplete error
@@ -145,10 +164,11 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 	}
 	seen := journal.Survey(log)
 	if seen.Leaves < saved.Log.Size {
-		return later{}, errors.Join(fmt.Errorf("its log ends with event %d, before the backup's %d", seen.Leaves, saved.Log.Size), seen.Damage)
+		return later{}, tooShort(seen.Leaves, fsm.Time(seen.Stamp), seen.Damage, saved)
 	}
 	l := later{first: seen.First, until: fsm.Time(seen.Stamp), epoch: m.Epoch, sum: seen.Sum, close: func() error { return nil }}
 	l.size = seen.Leaves
+	l.epoch = max(l.epoch, archive.EpochOf(log)) // an archive has no membership file
 	l.read = func(with *ceremony.BackupIdentity) ([]fsm.Event, error) {
 		secret, err := deposits.Open(with)
 		if err != nil {
@@ -205,7 +225,7 @@ func readOldDisk(dir string, saved backup.Manifest, key *datakey.Key) (later, er
 		}
 	}
 	if tree.Size() < saved.Log.Size {
-		return later{}, errors.Join(fmt.Errorf("its log ends with event %d, before the backup's %d", tree.Size(), saved.Log.Size), damage)
+		return later{}, tooShort(tree.Size(), l.until, damage, saved)
 	}
 	if !same {
 		return later{}, errors.Join(errors.New("its log does not match the backup's"), damage)

@@ -81,6 +81,9 @@ type KeysMissing struct {
 // Outdated reports a file of restrictions that belongs to an earlier backup, and adds nothing to this one.
 type Outdated struct{ Path string }
 
+// OlderLog reports a log that ends before the backup, and is skipped.
+type OlderLog struct{ Path string }
+
 // SetAside reports that an earlier request was renamed, to make room for the new one.
 type SetAside struct{ From, To string }
 
@@ -112,6 +115,7 @@ func (Replayed) event()        {}
 func (NoIncrement) event()     {}
 func (KeysMissing) event()     {}
 func (Outdated) event()        {}
+func (OlderLog) event()        {}
 func (SetAside) event()        {}
 func (Lost) event()            {}
 func (Recounted) event()       {}

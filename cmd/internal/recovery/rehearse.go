@@ -87,6 +87,7 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 	if err := r.tellAddedAccess(content, state); err != nil {
 		return done, err
 	}
+	r.tell.of(SettingsReviewed{r.savedSettings(content).Review(r.cfg, "")})
 	later, err := r.laterEvents(key)
 	if err != nil {
 		return done, err

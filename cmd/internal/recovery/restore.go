@@ -36,6 +36,8 @@ type Restoration struct {
 	LogKeys LogKeys
 	// Network is how the members that the backup has are called. Nil: TCP.
 	Network cluster.Network
+	// SettingsFile is the node's settings file, if Restore is to add the backup's settings to it.
+	SettingsFile string
 
 	cfg   config.Config
 	token token.Token
@@ -342,6 +344,9 @@ func (r *Restoration) fill(
 		if err := s.apply(s.State().Applied()+1, backedUp, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
 			return err
 		}
+	}
+	if err := r.restoreSettings(content); err != nil {
+		return err
 	}
 	s.membership = members.Alone(state.ClusterID(), *signed.Newcomer)
 	return s.install()

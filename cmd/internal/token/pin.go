@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -55,15 +56,17 @@ func WritePIN(file string) (made bool, err error) {
 	if file == "" {
 		return false, nil
 	}
-	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := stall.Read(context.Background(), file, os.Stat); !errors.Is(err, fs.ErrNotExist) {
 		return false, nil // reading it says what is wrong with it
 	}
-	pin, err := RandomPIN()
-	if err == nil {
-		pin = append(pin, '\n')
-		err = wholefile.Create(file, pin, 0o600)
-	}
-	clear(pin)
+	err = stall.Write(context.Background(), file, func(*stall.Progress) error {
+		pin, err := RandomPIN()
+		defer clear(pin)
+		if err != nil {
+			return err
+		}
+		return wholefile.Create(file, append(pin, '\n'), 0o600)
+	})
 	if err != nil {
 		return false, fmt.Errorf("creating a PIN for the token: %w; create its directory, or write a PIN there yourself", err)
 	}
@@ -126,15 +129,16 @@ func settled(source config.PIN, log *slog.Logger, use func(stored) error) error 
 
 // keep writes the PIN to its file, unless it is nil, and removes the one beside it. Where that is not possible the token is open all the same.
 func keep(file string, pin []byte, log *slog.Logger) {
-	var err error
-	if pin != nil {
-		text := line(pin)
+	text := line(pin) // the call owns this copy: if it is abandoned, it must not write a wiped PIN
+	err := stall.Write(context.Background(), file, func(*stall.Progress) error {
 		defer clear(text)
-		err = wholefile.Replace(file, text)
-	}
-	if err == nil {
-		err = wholefile.Remove(Next(file))
-	}
+		if pin != nil {
+			if err := wholefile.Replace(file, text); err != nil {
+				return err
+			}
+		}
+		return wholefile.Remove(Next(file))
+	})
 	if err != nil {
 		log.Warn("cleaning up after a PIN change failed; give this user write access to the PIN's directory, and restart", "file", file, "err",
 			err)

@@ -1,15 +1,23 @@
 package token
 
 import (
+	"context"
 	"os"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/internal/stall"
 )
 
 // examine must precede the reading of the PIN, so that a change in between is never recorded as tried.
 func examine(source config.PIN) pinFile {
+	// If the file hangs, reading the PIN reports it.
+	f, _ := stall.Read(context.Background(), source.File, func(string) (pinFile, error) { return statPIN(source), nil })
+	return f
+}
+
+func statPIN(source config.PIN) pinFile {
 	dir, flags := unix.AT_FDCWD, 0
 	var system unix.Statfs_t
 	var err error

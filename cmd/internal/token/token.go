@@ -1,6 +1,7 @@
 package token
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
@@ -82,7 +84,8 @@ func Look(cfg config.Config, thorough bool) (t Token, err error) {
 		return gated(cfg, t, err)
 	}
 	if file := cfg.HSM.PIN.File; file != "" {
-		if _, err := os.Lstat(Next(file)); err == nil {
+		statNext := func(file string) (fs.FileInfo, error) { return os.Lstat(Next(file)) }
+		if _, err := stall.Read(context.Background(), file, statNext); err == nil {
 			return nil, fmt.Errorf("%w: the token's PIN is in either %s or %s; to determine which, "+
 				"start the node or run: conclave hsm change-pin", ErrInterrupted, file, Next(file))
 		}

@@ -153,12 +153,12 @@ groups:
           description: "Renew it. See conclave help certificates."
 
       - alert: ConclaveClientsExpiring
-        expr: min by (job) (conclave_clients_expiring) > 0
+        expr: max by (job) (conclave_alert{name="clients-ending"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} clients have not renewed their certificates or tokens."
-          description: "Find them with conclave client-cert list and conclave token list. Have them renewed or replaced; revoke those that are retired."
+          summary: "Certificates or tokens are about to expire, or have expired while in use."
+          description: "Run conclave report calendar --alert clients-ending. Renew or replace them, and revoke those that are retired."
 
       - alert: ConclaveBackupFailed
         expr: conclave_backup_failed == 1
@@ -380,7 +380,7 @@ groups:
         expr: max by (job) (conclave_alert{name="disk-slow"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "disk-slow: revocations and elections may have to wait for that disk."
+          summary: "disk-slow: revocations and elections may have to wait for that disk; CPU throttling can look the same."
           description: "Run conclave help monitoring."
 
       - alert: ConclaveUsageLogSummarised
@@ -396,6 +396,20 @@ groups:
         annotations:
           summary: "keys-not-backed-up: data that the new keys protect is lost with the cluster."
           description: "Run conclave status."
+
+      - alert: ConclaveApproversEnding
+        expr: max by (job) (conclave_alert{name="approvers-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "approvers-ending: nothing that such a rule covers can be approved; the approvers must renew in time."
+          description: "Run conclave report calendar --alert approvers-ending."
+
+      - alert: ConclaveExternalCasEnding
+        expr: max by (job) (conclave_alert{name="external-cas-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "external-cas-ending: its clients will be refused; trust its next certificate in place of this one."
+          description: "Run conclave report calendar --alert external-cas-ending."
 
       - alert: ConclaveKmipClientsEnding
         expr: max by (job) (conclave_alert{name="kmip-clients-ending"}) == 1
@@ -444,7 +458,42 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "decryption-ended: data that was not re-encrypted can be decrypted only by exception."
-          description: "Run conclave key dependants --ending-within 30d."
+          description: "Run conclave report calendar --alert decryption-ended."
+
+      - alert: ConclaveVersionsRunningOut
+        expr: max by (job) (conclave_alert{name="versions-running-out"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "versions-running-out: such a key is no longer rotated, and stops at the end of its originator period."
+          description: "Run conclave report calendar --alert versions-running-out."
+
+      - alert: ConclaveIssuersStopped
+        expr: max by (job) (conclave_alert{name="issuers-stopped"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "issuers-stopped: requests for certificates or tokens fail, including renewals."
+          description: "Run conclave ca list."
+
+      - alert: ConclaveIssuersWithoutCrl
+        expr: max by (job) (conclave_alert{name="issuers-without-crl"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "issuers-without-crl: some verifiers refuse the valid certificates, and others accept the revoked ones."
+          description: "Run conclave help ca-no-crl."
+
+      - alert: ConclaveStepsStuck
+        expr: max by (job) (conclave_alert{name="steps-stuck"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "steps-stuck: versions are not switched or destroyed as planned; a destruction waits for every node, and after a restore for an officer."
+          description: "Run conclave help stuck-steps."
+
+      - alert: ConclaveRenewalsBlocked
+        expr: max by (job) (conclave_alert{name="renewals-blocked"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "renewals-blocked: their certificates will be cut short, and then they stop issuing; the list gives the reason and the command for each."
+          description: "Run conclave ca list."
 
       - alert: ConclaveSharesInconsistent
         expr: conclave_alert{name="shares-inconsistent"} == 1
@@ -520,7 +569,7 @@ groups:
         expr: conclave_alert{name="link-impaired"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "link-impaired: a node can stop serving; check the MTU and the firewall between the nodes."
+          summary: "link-impaired: a node can stop serving; check the MTU and the firewall between the nodes, and both for CPU throttling."
           description: "Run conclave status."
 
       - alert: ConclaveDnsFailing
@@ -592,6 +641,34 @@ groups:
         annotations:
           summary: "destruction-done: the cluster can no longer decrypt what they protected."
           description: "Run conclave key dependants --ending-within 30d."
+
+      - alert: ConclaveKeysLapsed
+        expr: max by (job) (conclave_alert{name="keys-lapsed"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "keys-lapsed: a job that runs rarely would be refused; the calendar names a help topic for each."
+          description: "Run conclave report calendar --alert keys-lapsed."
+
+      - alert: ConclaveClientsLapsed
+        expr: max by (job) (conclave_alert{name="clients-lapsed"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "clients-lapsed: a job that runs rarely would be refused; replace each one, or revoke it."
+          description: "Run conclave report calendar --alert clients-lapsed."
+
+      - alert: ConclaveIdentitiesRunningOut
+        expr: max by (job) (conclave_alert{name="identities-running-out"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "identities-running-out: no new name can get a credential or log in once the limit is reached."
+          description: "Run conclave report calendar --alert identities-running-out."
+
+      - alert: ConclaveRootsEnding
+        expr: max by (job) (conclave_alert{name="roots-ending"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "roots-ending: a root is never replaced automatically, and every verifier needs the next one before it is used."
+          description: "Run conclave help ca-root."
 
       - alert: ConclaveKeyCompromised
         expr: max by (job) (conclave_alert{name="key-compromised"}) == 1

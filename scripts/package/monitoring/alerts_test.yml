@@ -143,7 +143,7 @@ tests:
       - {series: 'conclave_certificate_expiry_timestamp_seconds{job="conclave", instance="n1", certificate="node"}', values: 1123200+0x70}
       - {series: 'conclave_certificate_expiry_timestamp_seconds{job="conclave", instance="n2", certificate="node"}', values: 1728000+0x70}
       - {series: 'conclave_certificate_expiry_timestamp_seconds{job="conclave", instance="n1", certificate="administrator"}', values: 1728000+0x20 7776000+0x20}
-      - {series: 'conclave_clients_expiring{job="conclave", instance="n1"}', values: 1+0x20 0+0x20}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="clients-ending"}', values: 1+0x20 0+0x20}
     promql_expr_test:
       - expr: *firing
         eval_time: 20m
@@ -365,6 +365,17 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-duplicate-names"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-mac-keys-rotating"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-stopped"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="steps-stuck"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="renewals-blocked"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-without-crl"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="roots-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="identities-running-out"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="clients-lapsed"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-lapsed"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="versions-running-out"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="external-cas-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="approvers-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-short"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="lease-too-short"}', values: 1+0x5}
@@ -404,6 +415,17 @@ tests:
           - {labels: '{alertname="ConclaveKmipDuplicateNames"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveAwsMacKeysRotating"}', value: 1}
+          - {labels: '{alertname="ConclaveIssuersStopped"}', value: 1}
+          - {labels: '{alertname="ConclaveStepsStuck"}', value: 1}
+          - {labels: '{alertname="ConclaveRenewalsBlocked"}', value: 1}
+          - {labels: '{alertname="ConclaveIssuersWithoutCrl"}', value: 1}
+          - {labels: '{alertname="ConclaveRootsEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveIdentitiesRunningOut"}', value: 1}
+          - {labels: '{alertname="ConclaveClientsLapsed"}', value: 1}
+          - {labels: '{alertname="ConclaveKeysLapsed"}', value: 1}
+          - {labels: '{alertname="ConclaveVersionsRunningOut"}', value: 1}
+          - {labels: '{alertname="ConclaveExternalCasEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveApproversEnding"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
           - {labels: '{alertname="ConclaveNetworkTimersShort"}', value: 1}
           - {labels: '{alertname="ConclaveLeaseTooShort"}', value: 1}

@@ -72,6 +72,7 @@ func Read(r *vaultpb.ChangeRequest, now time.Time) (Brief, error) {
 	}
 	b.Reason = cmp.Or(b.Reason, r.GetReason())
 	b.arrange(b.report(r, terms, now))
+	b.Lead = append(b.Lead, signOffMeaning(command)...)
 	return b, nil
 }
 
@@ -98,7 +99,7 @@ func (b Brief) Says() string {
 	return "“" + b.Reason + "”"
 }
 
-// Distinction is what tells a transfer from others with the same headline: its withdrawal id and its memo.
+// Distinction is what tells a transfer from others with the same headline: its withdrawal id, its memo and its references.
 func (b Brief) Distinction() (all []string) {
 	c, _ := transferOf(b.Command)
 	if id := c.Transfer.Withdrawal; id != "" {
@@ -106,6 +107,12 @@ func (b Brief) Distinction() (all []string) {
 	}
 	if memo := c.Transfer.Memo; memo != "" {
 		all = append(all, fmt.Sprintf("memo %.40q", memo))
+	}
+	if references := c.Transfer.References(); len(references) > 0 {
+		for i, address := range references {
+			references[i] = Short(address)
+		}
+		all = append(all, "reference "+some(references, inHeadline))
 	}
 	return all
 }

@@ -2,6 +2,7 @@ package approval
 
 import (
 	"context"
+	"slices"
 
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -19,7 +20,11 @@ func (b *Brief) ReportDependants(ctx context.Context, c advice.Records, id strin
 		q = &vaultpb.ListDependantsRequest{Classes: []string{on.Class}}
 		b.Reported = append(b.Reported, Fact{Name: "use", Value: "dependants are listed only for the keys that you may read"})
 	}
-	for _, f := range advice.AskDependants(ctx, c, q, advice.KeyPatience).Findings() {
+	answer := advice.AskDependants(ctx, c, q, advice.KeyPatience)
+	answer.Items = slices.DeleteFunc(answer.Items, func(v *vaultpb.VersionDependants) bool {
+		return on.Below != 0 && v.GetVersion() >= uint32(on.Below)
+	})
+	for _, f := range answer.Findings() {
 		b.Reported = append(b.Reported, Fact{Name: "use", Value: f.Text, Warns: f.Warns})
 		for _, detail := range f.Details {
 			b.Reported = append(b.Reported, Fact{Value: detail})

@@ -57,6 +57,8 @@ func keyAct(command fsm.Command, terms []fsm.Term) string {
 		return "change " + some(updated(c, terms), inHeadline) + " of key " + string(c.Name)
 	case fsm.SetKeyClass:
 		return fmt.Sprintf("move key %s to class %s", c.Name, c.Class)
+	case fsm.SignOff:
+		return fmt.Sprintf("state that no data needs key %s below version %d, so that those versions can be destroyed", c.Name, c.Below)
 	case fsm.SetBudget:
 		if c.Limit.None() {
 			return "remove the usage limit of key " + string(c.Name)
@@ -91,9 +93,14 @@ func stateChange(c fsm.ChangeKey) string {
 		if c.OverrideInUse {
 			key += ", even if it is in use"
 		}
+		if c.IfFinished {
+			key += ", provided that it stays finished"
+		}
 		return "destroy " + key
 	case fsm.ActionCancelDestroy:
 		return "cancel the destruction of " + key
+	case fsm.ActionReopen:
+		return "let " + key + " decrypt again after its recipient period"
 	case fsm.ActionCompromise:
 		return "report " + key + " as compromised"
 	}

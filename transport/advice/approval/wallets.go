@@ -151,6 +151,7 @@ func toContracts(c fsm.SignTransfer) (all []Fact) {
 }
 
 // signedBefore warns if the wallet has signed the same payments with the same memo, under any withdrawal id. It names the latest time.
+// It ignores Solana references: a retry may have a new one, and the history has none from below fsm.FinishedLevel.
 func (w *walletReport) signedBefore(c fsm.SignTransfer) []Fact {
 	t := c.Transfer
 	same := func(p fsm.Payment, signed *vaultpb.WalletPayment) bool {

@@ -95,13 +95,14 @@ var valueLike = func() *regexp.Regexp {
 
 // text is for a cell that users choose. It marks the cell as text where a spreadsheet would lose its spelling.
 func text[T any](of func(T) string) func(T) string {
-	return func(row T) string {
-		cell := of(row)
-		if valueLike.MatchString(cell) {
-			return "'" + cell
-		}
-		return cell
+	return func(row T) string { return marked(of(row)) }
+}
+
+func marked(cell string) string {
+	if valueLike.MatchString(cell) {
+		return "'" + cell
 	}
+	return cell
 }
 
 func number[T any, N uint32 | uint64](of func(T) N) func(T) string {

@@ -6,6 +6,10 @@ import (
 	"encoding/csv"
 	"io"
 	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -20,10 +24,30 @@ type Column[T any] struct {
 type Writer[T any] struct {
 	columns []Column[T]
 	begun   bool
+	marks   bool // see MarkText
 }
 
 // NewWriter returns a writer that has not written its header yet.
 func NewWriter[T any](columns []Column[T]) *Writer[T] { return &Writer[T]{columns: columns} }
+
+// MarkText puts an apostrophe before every text that a spreadsheet would convert, such as the name 1e5. It is an option because
+// programs read the same files. The other common form, ="1e5", is a formula, and these files never contain one.
+func (w *Writer[T]) MarkText() { w.marks = true }
+
+// valueColumns hold numbers, dates and truth values, which a spreadsheet should convert. A name means the same in every table.
+// MarkText treats any other column as text, so a column that is missing here still keeps its spelling.
+var valueColumns = []string{
+	"age_days", "amount", "bits", "chain_id", "count", "index", "leaf", "missing", "nonce", "primary_version", "sequence", "version",
+	"deprecated_after", "disallowed_after",
+	"approved", "ended", "handed_out", "held", "limit_held", "quantum_safe", "renews_itself", "rescue",
+}
+
+func (w *Writer[T]) cell(c Column[T], row T) string {
+	if w.marks && !slices.Contains(valueColumns, c.Name) {
+		return marked(quote.Line(c.Cell(row)))
+	}
+	return c.Cell(row)
+}
 
 // Write writes a page of rows. The first call begins with the header, even if it has no rows.
 func (w *Writer[T]) Write(to io.Writer, rows []T) error {
@@ -40,7 +64,7 @@ func (w *Writer[T]) Write(to io.Writer, rows []T) error {
 		add(func(c Column[T]) string { return c.Name })
 	}
 	for _, row := range rows {
-		add(func(c Column[T]) string { return c.Cell(row) })
+		add(func(c Column[T]) string { return w.cell(c, row) })
 	}
 	return csv.NewWriter(to).WriteAll(lines)
 }
@@ -49,4 +73,12 @@ func (w *Writer[T]) Write(to io.Writer, rows []T) error {
 var formula = regexp.MustCompile(`(^|;)([\s\p{Z}"]*[=+\-@＝＋－＠])`)
 
 // inert returns a text that no spreadsheet runs. Anyone who may describe a key chooses these texts, and an auditor opens them.
-func inert(text string) string { return formula.ReplaceAllString(quote.Line(text), "$1'$2") }
+func inert(text string) string {
+	text = quote.Line(text)
+	first, _ := utf8.DecodeRuneInString(text)
+	beginsPlainly := text == "" || unicode.IsLetter(first) || unicode.IsDigit(first)
+	if beginsPlainly && !strings.Contains(text, ";") { // nearly every cell, for which the expression is slow
+		return text
+	}
+	return formula.ReplaceAllString(text, "$1'$2")
+}

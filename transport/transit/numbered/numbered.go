@@ -9,6 +9,7 @@ package numbered
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -125,6 +126,27 @@ func (f Folder) Earlier(latest Version, number uint32) (Version, error) {
 		return Version{}, f.refuse(kind.NotFound, "has no version %d of this key, or you have no access to it", number)
 	}
 	return found[0], nil
+}
+
+// Versions returns, in ascending order, every version for which Earlier succeeds.
+func (f Folder) Versions(latest Version) (all []Version) {
+	// The numbers come from the objects, because a client can record any number in the latest one.
+	numbers := map[uint32]bool{}
+	for v := latest; v.Key != nil && v.Number > 0; v.Number-- {
+		numbers[v.Number] = true
+		v.Key = f.objects[v.Key.GetObject().GetReplaces()]
+	}
+	for _, k := range f.objects {
+		if v, known := f.versionOf(k); known && v.first == latest.first {
+			numbers[v.Number] = true
+		}
+	}
+	for _, number := range slices.Sorted(maps.Keys(numbers)) {
+		if v, err := f.Earlier(latest, number); err == nil {
+			all = append(all, v)
+		}
+	}
+	return all
 }
 
 func (f Folder) refuse(k kind.Kind, format string, args ...any) error { // any: as fmt takes them

@@ -22,6 +22,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -330,14 +331,22 @@ func TestADirectoryThatHangs(t *testing.T) {
 	dir := t.TempDir()
 	must(t, syscall.Mkfifo(filepath.Join(dir, "pipe"), 0o600))
 	store := archive.Directory(dir)
-	for range 2 {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-		if _, err := store.Get(ctx, "pipe"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
-		}
-		cancel()
+	ctx, cancel := context.WithCancel(t.Context())
+	first := make(chan error)
+	go func() {
+		_, err := store.Get(ctx, "pipe")
+		first <- err
+	}()
+	pipe, err := os.OpenFile(filepath.Join(dir, "pipe"), os.O_WRONLY, 0) // returns once the store has opened it
+	cancel()
+	must(t, err)
+	defer func() { _ = pipe.Close() }() // lets the call go
+	if err := <-first; !errors.Is(err, context.Canceled) {
+		t.Error(err)
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "pipe"), nil, 0o600)) // lets the call go
+	if err := store.Put(t.Context(), "a/b", nil); !errors.Is(err, stall.ErrHung) {
+		t.Error(err)
+	}
 }
 
 func TestPrograms(t *testing.T) {

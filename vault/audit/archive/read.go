@@ -109,9 +109,8 @@ func EventsIn(dir string) string {
 	var latest progress
 	entries, _ := os.ReadDir(dir) // whoever opens the log says what is wrong
 	for _, e := range entries {
-		name, from, _ := strings.Cut(e.Name(), fromMark)
-		epoch, _ := strconv.ParseUint(strings.TrimPrefix(name, epochPrefix), 10, 32)
-		p := progress{Epoch: uint32(epoch)}
+		_, from, _ := strings.Cut(e.Name(), fromMark)
+		p := progress{Epoch: EpochOf(e.Name())}
 		p.First, _ = strconv.ParseUint(from, 10, 64)
 		if p.eventsFolder() == e.Name() && (p.Epoch > latest.Epoch || p.Epoch == latest.Epoch && p.First > latest.First) {
 			latest = p
@@ -119,6 +118,22 @@ func EventsIn(dir string) string {
 	}
 	return filepath.Join(dir, latest.eventsFolder())
 }
+
+// EpochOf returns the epoch in the name of a folder that EventsIn has found, or 0 if the name has none.
+func EpochOf(log string) uint32 {
+	name, _, _ := strings.Cut(filepath.Base(log), fromMark)
+	number, named := strings.CutPrefix(name, epochPrefix)
+	epoch, err := strconv.ParseUint(number, 10, 32)
+	if !named || err != nil {
+		return 0
+	}
+	return uint32(epoch)
+}
+
+var nodeFolder = regexp.MustCompile(`.-[0-9a-f]{8}$`)
+
+// IsNodeFolder reports whether a name in an archive's directory has the form of a node's folder.
+func IsNodeFolder(name string) bool { return nodeFolder.MatchString(name) }
 
 // Events is the lifecycle log in a folder.
 type Events struct {

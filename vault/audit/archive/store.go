@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -46,70 +47,54 @@ func readFile(path string) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-type directory struct {
-	root string
-	busy chan struct{} // one call at a time, so that a mount that hangs holds one thread
-}
+type directory struct{ root string }
 
 // Directory is a store in a folder. The folder must exist: if the node made it, an absent mount would look like an archive.
-func Directory(root string) Store { return &directory{root, make(chan struct{}, 1)} }
+func Directory(root string) Store { return &directory{root} }
 
 // Put implements Store.
 func (d *directory) Put(ctx context.Context, name string, content []byte) error {
-	_, err := d.within(ctx, func() ([]byte, error) {
+	return stall.Write(ctx, d.root, func(p *stall.Progress) error {
 		if _, err := os.Stat(d.root); err != nil {
-			return nil, fmt.Errorf("%w; make or mount archive.directory", err)
+			return fmt.Errorf("%w; make or mount archive.directory", err)
 		}
 		at := d.root
 		for folder := range strings.SplitSeq(filepath.Dir(name), "/") {
 			if err := os.Mkdir(filepath.Join(at, folder), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
-				return nil, err
+				return err
 			}
 			if err := segment.SyncDir(at); err != nil {
-				return nil, err
+				return err
 			}
 			at = filepath.Join(at, folder)
 		}
-		return nil, wholefile.Place(filepath.Join(d.root, name), func(w io.Writer) error {
+		p.Transfer(len(content))
+		return wholefile.Place(filepath.Join(d.root, name), func(w io.Writer) error {
 			_, err := w.Write(content)
 			return err
 		})
 	})
-	return err
 }
 
 // Get implements Store. It makes the file's name durable too: a Put may have been killed just before that.
 func (d *directory) Get(ctx context.Context, name string) ([]byte, error) {
-	return d.within(ctx, func() ([]byte, error) {
+	var content []byte
+	err := stall.Write(ctx, d.root, func(p *stall.Progress) error {
 		path := filepath.Join(d.root, name)
-		b, err := readFile(path)
+		info, err := os.Stat(path)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		return b, segment.SyncDir(filepath.Dir(path))
+		p.Transfer(int(min(info.Size(), maxFile)))
+		if content, err = readFile(path); err != nil {
+			return err
+		}
+		return segment.SyncDir(filepath.Dir(path))
 	})
-}
-
-// within leaves a call behind that does not end. Nothing interrupts a system call on a dead mount, and the node must still be able to stop.
-func (d *directory) within(ctx context.Context, call func() ([]byte, error)) ([]byte, error) {
-	var b []byte
-	done := make(chan error, 1)
-	select {
-	case d.busy <- struct{}{}:
-		go func() {
-			var err error
-			b, err = call()
-			<-d.busy
-			done <- err
-		}()
-	case <-ctx.Done():
+	if err != nil {
+		return nil, err
 	}
-	select {
-	case err := <-done:
-		return b, err
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%s: %w", d.root, context.Cause(ctx))
-	}
+	return content, nil
 }
 
 // NameMark stands for a file's name in the arguments of a Program.
@@ -131,14 +116,17 @@ func (p Program) Put(ctx context.Context, name string, content []byte) error {
 	if _, err := in.WriteAt(content, 0); err != nil {
 		return fmt.Errorf("making the input of archive.write: %w", err)
 	}
-	return run(ctx, "archive.write", p.Write, name, in, nil)
+	return stall.Program(ctx, p.Write[0], func() error { return run(ctx, "archive.write", p.Write, name, in, nil) })
 }
 
 // Get implements Store.
 func (p Program) Get(ctx context.Context, name string) ([]byte, error) {
 	var out bounded
-	err := run(ctx, "archive.read", p.Read, name, nil, &out)
-	return out.b, err
+	err := stall.Program(ctx, p.Read[0], func() error { return run(ctx, "archive.read", p.Read, name, nil, &out) })
+	if err != nil {
+		return nil, err
+	}
+	return out.b, nil
 }
 
 // programError keeps what a program said out of its text. That may have an address with a credential, and every client sees the status.

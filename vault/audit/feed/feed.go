@@ -42,6 +42,8 @@ type Config struct {
 	Classes []string
 	// OnlyAlerts: nothing else is sent, whatever Classes says. Such a receiver counts for no caller of Await.
 	OnlyAlerts bool
+	// MinSeverity is one of Severities. Alerts below it are not sent; empty: all are.
+	MinSeverity string
 	// Settle is how long the receiver may take to store what it has read; 0: it has stored it when Deliver returns.
 	Settle time.Duration
 	// Cursor is the path of the cursor's file.

@@ -139,7 +139,9 @@ func (r *reader) readUsage(limit int) (more bool, err error) {
 			if e.kind == usage.KindSegment || e.kind == usage.KindUse && e.Type != Refusal && !r.cfg.wants(e.Class) {
 				continue
 			}
-			r.out = append(r.out, e.Record)
+			if !r.cfg.mutes(&e.Record) {
+				r.out = append(r.out, e.Record)
+			}
 		}
 		more = len(records) >= limit
 	})

@@ -1,9 +1,11 @@
 package feed
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -12,11 +14,11 @@ import (
 const maxKeyBytes = 64 << 10
 
 // TLS reads the PEM files by which a Sink knows its receiver, and is known by it. Without caFile the system's authorities count. Without certFile the node shows no certificate.
-func TLS(serverName, caFile, certFile, keyFile string) (*tls.Config, error) {
+func TLS(ctx context.Context, serverName, caFile, certFile, keyFile string) (*tls.Config, error) {
 	// Many receivers have no TLS 1.3, and RFC 9662 makes 1.2 the version that all must have.
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	if caFile != "" {
-		authorities, err := textfile.ReadPEM(caFile)
+		authorities, err := stall.Read(ctx, caFile, textfile.ReadPEM)
 		if err != nil {
 			return nil, err
 		}
@@ -27,11 +29,11 @@ func TLS(serverName, caFile, certFile, keyFile string) (*tls.Config, error) {
 	if certFile == "" {
 		return config, nil
 	}
-	cert, err := textfile.ReadPEM(certFile)
+	cert, err := stall.Read(ctx, certFile, textfile.ReadPEM)
 	if err != nil {
 		return nil, err
 	}
-	key, err := wholefile.ReadPrivate(keyFile, maxKeyBytes)
+	key, err := stall.Read(ctx, keyFile, func(path string) ([]byte, error) { return wholefile.ReadPrivate(path, maxKeyBytes) })
 	if err != nil {
 		return nil, err
 	}

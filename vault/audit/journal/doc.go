@@ -9,7 +9,8 @@
 //   - A record that was written is never written again and never changed: a replayed leaf is compared, not stored, and ErrDiffers if it is another. Bytes that
 //     fail their hash stay where they are, and every read across them reports the leaf, until Replace puts a verified segment
 //     in the place of theirs; then they are in the folder evidence.
-//   - A torn tail (a record that the end of the file cuts) is no damage: the leaf comes again, into a new segment.
+//   - A torn tail (a record that is cut by the end of the file, or by zeros up to that end) is no damage: the leaf comes
+//     again, into a new segment.
 //   - Records need not be consecutive: a node that installed a snapshot has a gap until Fill closes it.
 //   - A journal begins at its floor (Raise), which never goes down. Below it nothing is read, written, checked or missed; the tree's frontier there stands for it all.
 //   - Nothing is durable before Sync has returned.

@@ -96,7 +96,7 @@ func scan(dir string, key *datakey.Key, floor Floor) (*Journal, error) {
 	j.floor.Store(&floor)
 	j.indexes = map[*segment.File]*segmentIndex{}
 	for _, p := range paths {
-		s, err := segment.Open(p, magic)
+		s, err := segment.Open(p, magic, storedSum)
 		if err != nil {
 			return nil, fmt.Errorf("journal: %w", err)
 		}

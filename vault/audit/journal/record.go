@@ -62,6 +62,9 @@ func (j *Journal) appendRecord(b []byte, leaf uint64, data []byte, last bool) []
 	return segment.Append(b, segment.Record{Number: leaf, Data: stored, Hash: sha256.Sum256(stored)})
 }
 
+// storedSum is the journal's segment.Sum.
+func storedSum(_ segment.Hash, r segment.Record) segment.Hash { return sha256.Sum256(r.Data) }
+
 // intact needs no key.
 func intact(r segment.Record) bool {
 	return len(r.Data) >= stampSize && sha256.Sum256(r.Data) == r.Hash

@@ -85,7 +85,7 @@ func read(r io.Reader, number uint64, room []byte) (Record, error) {
 	return Record{Number: number, Data: body[:n:n], Hash: Hash(body[n:])}, nil
 }
 
-// frameError tells a tail of zeros, which some file systems leave after a power cut, from a header that somebody changed.
+// frameError tells a header that somebody changed from an append of which not even the first record reached the disk.
 func frameError(header []byte, rest io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(rest, MaxRecord))
 	if err != nil {
@@ -197,7 +197,8 @@ func Create(dir, magic string, first uint64) (*File, error) {
 func SyncDir(dir string) error { return system.SyncDir(dir) }
 
 // Open scans the headers of a file's records. A file of a newer format is release.ErrNewer and not Damage, so that nobody repairs it.
-func Open(path, magic string) (*File, error) {
+// A file that ends in unwritten zeros is Torn, like a file that ends where they begin: see zeroTail.
+func Open(path, magic string, sum Sum) (*File, error) {
 	first, err := FirstOf(path)
 	if err != nil {
 		return nil, err
@@ -207,8 +208,12 @@ func Open(path, magic string) (*File, error) {
 		return nil, err
 	}
 	defer file.Close()
+	zeros, err := findZeroTail(file)
+	if err != nil {
+		return nil, err
+	}
 	f := New(path, magic, first)
-	r := bufio.NewReaderSize(file, 64<<10)
+	r := bufio.NewReaderSize(io.LimitReader(file, zeros.end), 64<<10)
 	header := make([]byte, f.Size)
 	switch _, err := io.ReadFull(r, header); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
@@ -217,13 +222,18 @@ func Open(path, magic string) (*File, error) {
 	case err != nil:
 		return nil, err
 	}
-	if f.Damage = f.checkHeader(header); f.Damage != nil {
-		if _, err := CheckFormat(path, magic); err != nil {
-			return nil, err
-		}
-		return f, nil
+	damage := f.checkHeader(header)
+	if damage == nil {
+		return f, f.scan(r, zeros, sum)
 	}
-	return f, f.scan(r)
+	if _, err := CheckFormat(path, magic); err != nil {
+		return nil, err
+	}
+	f.Torn = zeros.start < f.Size && bytes.HasPrefix(Header(magic, first), header[:zeros.start])
+	if !f.Torn {
+		f.Damage = damage
+	}
+	return f, nil
 }
 
 // checkHeader returns nil if the header is this file's.
@@ -234,13 +244,16 @@ func (f *File) checkHeader(header []byte) *Damage {
 	return nil
 }
 
-func (f *File) scan(r io.Reader) error {
+func (f *File) scan(r io.Reader, zeros zeroTail, sum Sum) error {
+	var previous Hash
 	for room := make([]byte, usualRecord); ; {
 		rec, err := read(r, f.End(), room)
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
-		case errors.Is(err, errTorn):
+		case errors.Is(err, errTorn),
+			errors.Is(err, errFrame) && zeros.start < f.Size+headerSize,
+			err == nil && zeros.cuts(f.Size, rec, previous, sum):
 			f.Torn = true
 			return nil
 		case errors.Is(err, errFrame):
@@ -250,6 +263,7 @@ func (f *File) scan(r io.Reader) error {
 			return fmt.Errorf("%s: %w", f.Path, err)
 		}
 		f.Add(int64(Overhead + len(rec.Data)))
+		previous = rec.Hash
 	}
 }
 

@@ -23,6 +23,9 @@ func file(t testing.TB, content []byte) string {
 	return path
 }
 
+// sum gives the hashes of sample, which all end in zeros.
+func sum(_ segment.Hash, r segment.Record) segment.Hash { return segment.Hash{byte(r.Number - 7)} }
+
 // sample is a file of n records from number 7 on.
 func sample(n int) []byte {
 	b := segment.Header(magic, 7)
@@ -34,7 +37,7 @@ func sample(n int) []byte {
 
 // TestRecordsComeBack, from anywhere on, in pieces.
 func TestRecordsComeBack(t *testing.T) {
-	f, err := segment.Open(file(t, sample(600)), magic)
+	f, err := segment.Open(file(t, sample(600)), magic, sum)
 	if err != nil || f.First != 7 || f.End() != 607 || f.Torn || f.Damage != nil {
 		t.Fatalf("%+v, %v", f, err)
 	}
@@ -65,7 +68,7 @@ func TestCreate(t *testing.T) {
 // TestAFileThatChanged after it was opened is damage, and so is one that is gone.
 func TestAFileThatChanged(t *testing.T) {
 	path := file(t, sample(10))
-	f, err := segment.Open(path, magic)
+	f, err := segment.Open(path, magic, sum)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +99,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add(append(bytes.Clone(whole), 1, 2, 3))
 	f.Add(segment.Header("conclave test 2\n", 7))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		s, err := segment.Open(file(t, content), magic)
+		s, err := segment.Open(file(t, content), magic, sum)
 		if errors.Is(err, release.ErrNewer) && !bytes.HasPrefix(content, []byte(magic)) {
 			return
 		}

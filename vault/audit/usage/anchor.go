@@ -64,7 +64,7 @@ func (f *folder) hashAt(next uint64) (hash segment.Hash, there bool, err error) 
 		return hash, false, nil
 	}
 	if f.file == nil || f.file.Path != path {
-		if f.file, err = segment.Open(path, magic); err != nil {
+		if f.file, err = openSegment(path); err != nil {
 			return hash, false, fmt.Errorf("usage log: %w", err)
 		}
 	}

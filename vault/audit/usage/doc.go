@@ -32,6 +32,9 @@
 //	index.go            catches up with the log, and saves
 //	store.go, pages.go  the file, and its checks
 //	lookup.go, seek.go  answer questions
+//	widefilter.go       finds a key's records among those of very many keys
+//	handover.go         sends a summary to another node
+//	inherited.go        keeps the summaries of former nodes
 //
 // Run writes the log, and owns one more goroutine for the summary. The log's lock is never held while the disk works.
 package usage

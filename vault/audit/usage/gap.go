@@ -22,6 +22,9 @@ const (
 	GapPublic      Cause = "public"      // only operations with public keys are missing: see Found.PublicSince
 )
 
+// Lasts reports whether a gap of this cause is still open, so that its end is only the time of the answer.
+func (c Cause) Lasts() bool { return c == GapUnreachable || c == GapIndexing }
+
 // Gap is a time in which there may have been uses, of any key, that an answer lacks.
 type Gap struct {
 	Cause Cause

@@ -236,6 +236,9 @@ func (x *index) save() error {
 	var spans []span
 	if i := slices.IndexFunc(x.spans, func(s span) bool { return s.End > x.store.spansSaved }); i >= 0 {
 		spans = slices.Clone(x.spans[i:])
+		if last := &spans[len(spans)-1]; last.wide != nil {
+			last.wide = new(*last.wide) // the writer still adds to the original
+		}
 	}
 	x.mu.Unlock()
 	if len(cells) == 0 && p.Head == x.store.state.Progress.Head && slices.Equal(p.Gaps, x.store.state.Progress.Gaps) {

@@ -94,7 +94,8 @@ type Log struct {
 	cfg  Config
 	kick chan struct{} // the disk is wanted now
 
-	index *index
+	index     *index
+	inherited *inheritance
 
 	mu      sync.Mutex
 	pending *batch

@@ -20,6 +20,16 @@ type Lookup struct {
 	Since  time.Time // lines, periods and gaps that ended earlier are left out
 	// TotalsOf is the name of the only key, to get its Totals in place of its Lines.
 	TotalsOf string
+	// Origin chooses an inherited summary in place of the node's own.
+	Origin OriginID
+}
+
+// storedIDs returns the ids of the keys whose histories answer the lookup.
+func (q Lookup) storedIDs() []string {
+	if q.TotalsOf != "" {
+		return append(slices.Clip(q.KeyIDs), "") // see folded.count
+	}
+	return q.KeyIDs
 }
 
 // Line counts the uses of a version from one source.
@@ -48,18 +58,29 @@ type Found struct {
 	// PublicSince is the time before which operations with public keys may be missing, as after an upgrade. They have no records
 	// from which the summary could be rebuilt. Zero: none is missing.
 	PublicSince time.Time
+
+	// Release 0.5 leaves the next fields empty.
+	Origin    OriginID // repeats Lookup.Origin
+	Inherited []Origin // the other summaries that the node has, which this answer does not include
+	HandsOver bool     // the node answers a PartQuery
 }
 
 // Lookup answers from the summary, which includes every use that was recorded before the call, or else has a gap.
 func (l *Log) Lookup(ctx context.Context, q Lookup) (found Found, err error) {
+	if q.Origin != "" {
+		return l.inherited.lookup(q)
+	}
 	if err := l.drain(ctx); err != nil {
 		return found, err
 	}
 	end := l.Durable()
 	err = l.index.step(ctx, func() (err error) { found, err = l.index.lookup(q, end); return err })
 	if err != nil && ctx.Err() == nil { // run logs the cause
-		return Found{Keys: len(q.KeyIDs), Gaps: []Gap{{Cause: GapIndexing, To: l.Now()}}}, nil
+		found = Found{Keys: len(q.KeyIDs), Gaps: []Gap{{Cause: GapIndexing, To: l.Now()}}}
+		err = nil
 	}
+	found.Inherited = l.Inherited()
+	found.HandsOver = true
 	return found, err
 }
 
@@ -85,20 +106,22 @@ func (x *index) lookup(q Lookup, end uint64) (Found, error) {
 			return Found{}, err
 		}
 	}
-	found, now := x.coverage(q.Since, end), x.log.Now()
-	ids := q.KeyIDs
-	if q.TotalsOf != "" {
-		ids = append(slices.Clip(ids), "") // see folded.count
-	}
-	unmerged := x.unmerged(ids)
-	for _, id := range ids {
+	found := x.coverage(q.Since, end)
+	err := x.store.answer(q, x.unmerged(q.storedIDs()), x.log.Now(), &found)
+	return found, err
+}
+
+// answer adds the lines or totals of as many keys as fit.
+func (s *store) answer(q Lookup, unmerged map[string]histories, now time.Time, found *Found) error {
+	for _, id := range q.storedIDs() {
 		if len(found.Lines) >= answerLines {
 			break
 		}
 		found.Keys = min(found.Keys+1, len(q.KeyIDs))
-		all := maps.Clone(unmerged[id])
-		if err := x.store.read(id, all); err != nil {
-			return Found{}, err
+		all := histories{}
+		maps.Copy(all, unmerged[id])
+		if err := s.read(id, all); err != nil {
+			return err
 		}
 		if q.TotalsOf != "" {
 			found.Totals = append(found.Totals, all.totals(q, now)...)
@@ -110,7 +133,7 @@ func (x *index) lookup(q Lookup, end uint64) (Found, error) {
 		}
 		found.Lines = append(found.Lines, lines...)
 	}
-	return found, nil
+	return nil
 }
 
 // coverage says what the summary lacks of the uses since a time, if the log has the records below end.

@@ -36,6 +36,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, err
 	}
 	l.index = newIndex(l, ownSync)
+	l.inherited = &inheritance{cfg: &l.cfg, noSync: ownSync}
 	l.readers, l.durableHash = l.newReaders(), l.head
 	if l.total, err = sizeOf(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("usage log: %w", err)
@@ -158,16 +159,33 @@ func (l *Log) openEnd() (cut uint64, err error) {
 		return 0, err
 	}
 	info, err := l.active.Stat()
-	if err != nil || !l.file.Torn {
+	if err != nil {
 		return 0, err
+	}
+	if !l.file.Torn {
+		// A killed process may have left records that are not synced. They must be durable before another file follows.
+		return 0, l.cfg.Sync(l.active)
 	}
 	l.file.Torn = false
 	return uint64(info.Size() - l.file.Size), errors.Join(l.active.Truncate(l.file.Size), l.cfg.Sync(l.active))
 }
 
+// openSegment scans a segment of the current layout.
+func openSegment(path string) (*segment.File, error) {
+	return segment.Open(path, magic, new(walker).sum)
+}
+
+// sum is the log's segment.Sum. A segment's first record contains the hash that it continues.
+func (w *walker) sum(previous segment.Hash, r segment.Record) segment.Hash {
+	if e, err := w.inClear(r); err == nil && e.Kind == KindSegment {
+		previous = e.previous
+	}
+	return chain(previous, r.Number, r.Data)
+}
+
 // endOf is where a segment that is not the last one ends: the hash beside its last record, and the number behind it.
 func endOf(path string) (*segment.Hash, uint64, error) {
-	f, err := segment.Open(path, magic)
+	f, err := openSegment(path)
 	if err != nil {
 		return nil, 0, fmt.Errorf("usage log: %w", err)
 	}
@@ -184,5 +202,6 @@ func endOf(path string) (*segment.Hash, uint64, error) {
 // Close ends a log that Run does not write any more. Nothing is flushed.
 func (l *Log) Close() error {
 	l.index.close()
+	l.inherited.close()
 	return l.close(nil)
 }

@@ -23,6 +23,8 @@ type Query struct {
 	End uint64
 	// Lookup asks another node for Page.Found in place of records. Read ignores it, and so does a release without a summary.
 	Lookup *Lookup `cbor:",omitempty"`
+	// View, if set, hides or redacts each record before the filter sees it.
+	View func(Entry) (shown Entry, visible bool) `cbor:"-"`
 }
 
 // Page is an answer. Next is the number to go on with; it is behind everything when Done. Where uses stayed out of a full log, a record of KindGap stands between the others,
@@ -148,7 +150,11 @@ func (p *Page) collect(path string, former *Layout, key *datakey.Key, x *index, 
 			return nil
 		}
 		p.Next = e.Sequence + 1
-		if q.wants(e) {
+		visible := true
+		if q.View != nil {
+			e, visible = q.View(e)
+		}
+		if visible && q.wants(e) {
 			p.Entries = append(p.Entries, e.asText())
 		}
 		if p.Next == durable { // the key may not open the next record

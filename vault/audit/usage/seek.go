@@ -22,22 +22,30 @@ type span struct {
 	Boot             string
 	Keys             [spanKeyBits / 8]byte // a Bloom filter of the records' KeyID
 	AnyKey           bool                  // a record concerns every key
+
+	wide *wideFilter // nil unless it has the keys of all the records
 }
 
-// keyBits returns a key's bits in span.Keys, from its FNV-1a hash.
-func keyBits(key string) [3]uint64 {
+// keyHash is FNV-1a.
+func keyHash(key string) uint64 {
 	const offset, prime = 14695981039346656037, 1099511628211
 	h := uint64(offset)
 	for i := range len(key) {
 		h = (h ^ uint64(key[i])) * prime
 	}
+	return h
+}
+
+// keyBits returns the bits in span.Keys of the key with a hash.
+func keyBits(h uint64) [3]uint64 {
 	return [3]uint64{h % spanKeyBits, (h >> 20) % spanKeyBits, (h >> 40) % spanKeyBits}
 }
 
 // withRecord extends the last span, or begins another.
 func withRecord(spans []span, e *Entry) []span {
 	if n := len(spans) - 1; n < 0 || spans[n].End != e.Sequence || spans[n].Boot != e.Boot || e.Sequence%spanRecords == 0 {
-		spans = append(spans, span{First: e.Sequence, Boot: e.Boot, Earliest: math.MaxInt64, Latest: math.MinInt64})
+		releaseWideFilters(spans)
+		spans = append(spans, span{First: e.Sequence, Boot: e.Boot, Earliest: math.MaxInt64, Latest: math.MinInt64, wide: new(wideFilter)})
 	}
 	s := &spans[len(spans)-1]
 	s.End, s.AnyKey = e.Sequence+1, s.AnyKey || e.ofAnyKey()
@@ -45,19 +53,22 @@ func withRecord(spans []span, e *Entry) []span {
 		return spans
 	}
 	s.Earliest, s.Latest = min(s.Earliest, e.from().UnixNano()), max(s.Latest, e.Time.UnixNano())
-	for _, bit := range keyBits(e.KeyID) {
+	hash := keyHash(e.KeyID)
+	s.wide.add(hash)
+	for _, bit := range keyBits(hash) {
 		s.Keys[bit/8] |= 1 << (bit % 8)
 	}
 	return spans
 }
 
 func (s *span) mayHave(key string) bool {
-	for _, bit := range keyBits(key) {
+	hash := keyHash(key)
+	for _, bit := range keyBits(hash) {
 		if s.Keys[bit/8]&(1<<(bit%8)) == 0 {
 			return s.AnyKey
 		}
 	}
-	return true
+	return s.AnyKey || s.wide.mayHave(hash)
 }
 
 // mayMatch is true if the query wants a record of the span, and sometimes if it does not.

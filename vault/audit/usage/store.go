@@ -25,6 +25,8 @@ import (
 const (
 	stateKey      = 'a'
 	historyPrefix = 'h' // ‖ tag of the key's id ‖ tag of the version
+	filterPrefix  = 'k' // ‖ number of the span's first record
+	originKey     = 'o' // only in an inherited summary
 	chunkPrefix   = 'q' // ‖ number
 	spanPrefix    = 's' // ‖ number of the first record
 )
@@ -183,7 +185,10 @@ func (s *store) load(tx *bbolt.Tx) (spans []span, err error) {
 	if err == nil && digest != s.state.Digest {
 		err = fmt.Errorf("%w: entries are missing", errDamaged)
 	}
-	return spans, err
+	if err != nil {
+		return nil, err
+	}
+	return spans, s.loadWideFilters(b, spans)
 }
 
 // guarded turns a panic into an error. That is how bbolt reports a damaged page, and how a mapped file reports that it was cut.
@@ -307,17 +312,8 @@ func (s *store) stage(p progress, changes histories, spans []span, oldest uint64
 			chunks[i].key = numbered(chunkPrefix, c.state.Chunks)
 			c.set(chunks[i].key, chunks[i].changes)
 		}
-		var void [][]byte
-		cursor := c.Cursor()
-		for k, _ := cursor.Seek([]byte{spanPrefix}); k != nil; k, _ = cursor.Next() {
-			if s.spansSaved != 0 && binary.BigEndian.Uint64(k[1:])+spanRecords > oldest {
-				break
-			}
-			void = append(void, k)
-		}
-		for _, k := range void {
-			c.set(k, nil)
-		}
+		c.saveWideFilters(spans, oldest)
+		c.deleteSpans(spanPrefix, oldest)
 		for _, span := range spans {
 			c.set(numbered(spanPrefix, span.First), span)
 		}
@@ -327,6 +323,21 @@ func (s *store) stage(p progress, changes histories, spans []span, oldest uint64
 		s.queue, s.spansSaved = append(s.queue, chunks...), p.Head.Next
 	}
 	return err
+}
+
+// deleteSpans deletes the entries with a prefix whose spans are void, or have only records below oldest.
+func (c *change) deleteSpans(prefix byte, oldest uint64) {
+	var void [][]byte
+	cursor := c.Cursor()
+	for k, _ := cursor.Seek([]byte{prefix}); k != nil && k[0] == prefix; k, _ = cursor.Next() {
+		if c.store.spansSaved != 0 && binary.BigEndian.Uint64(k[1:])+spanRecords > oldest {
+			break
+		}
+		void = append(void, k)
+	}
+	for _, k := range void {
+		c.set(k, nil)
+	}
 }
 
 // merge moves the first chunk into its histories.
@@ -393,27 +404,40 @@ func (s *store) read(keyID string, into histories) error {
 	if s.shards[shard] == 0 {
 		return nil
 	}
-	return s.guarded(func() error {
-		return s.db.View(func(tx *bbolt.Tx) error {
-			var digest uint64
-			cursor := tx.Bucket([]byte(storeFormat)).Cursor()
-			k, v := cursor.Seek(numbered(historyPrefix, shard<<(64-shardBits)))
-			for ; k != nil && k[0] == historyPrefix && shardOf(k) == shard; k, v = cursor.Next() {
-				if digest ^= digestOf(k, v); !bytes.HasPrefix(k, prefix) {
-					continue
-				}
-				var h history
-				if err := s.decode(k, v, &h); err != nil {
-					return err
-				}
-				if h.Of.KeyID == keyID { // two keys may have one tag
-					into[h.Of] = append(into[h.Of], h.Lines...)
-				}
+	return s.view(func(tx *bbolt.Tx) error {
+		return s.scanShard(tx, shard, func(k, v []byte) error {
+			if !bytes.HasPrefix(k, prefix) {
+				return nil
 			}
-			if digest != s.shards[shard] {
-				return fmt.Errorf("%w: entries are missing", errDamaged)
+			var h history
+			if err := s.decode(k, v, &h); err != nil {
+				return err
+			}
+			if h.Of.KeyID == keyID { // two keys may have one tag
+				into[h.Of] = append(into[h.Of], h.Lines...)
 			}
 			return nil
 		})
 	})
+}
+
+func (s *store) view(work func(*bbolt.Tx) error) error {
+	return s.guarded(func() error { return s.db.View(work) })
+}
+
+// scanShard visits the histories of a shard, and checks that none is missing.
+func (s *store) scanShard(tx *bbolt.Tx, shard uint64, visit func(k, v []byte) error) error {
+	var digest uint64
+	cursor := tx.Bucket([]byte(storeFormat)).Cursor()
+	k, v := cursor.Seek(numbered(historyPrefix, shard<<(64-shardBits)))
+	for ; k != nil && k[0] == historyPrefix && shardOf(k) == shard; k, v = cursor.Next() {
+		digest ^= digestOf(k, v)
+		if err := visit(k, v); err != nil {
+			return err
+		}
+	}
+	if digest != s.shards[shard] {
+		return fmt.Errorf("%w: entries are missing", errDamaged)
+	}
+	return nil
 }

@@ -65,7 +65,7 @@ func (t *Tail) open(active *segment.File, durable uint64) error {
 	path, following := segmentOf(paths, t.next)
 	f := active
 	if path != "" && path < active.Path && t.next < active.First {
-		if f, err = segment.Open(path, magic); err != nil {
+		if f, err = openSegment(path); err != nil {
 			return err
 		}
 	}

@@ -136,7 +136,7 @@ var errStop = errors.New("stop")
 
 // file walks through the whole segment.
 func (w *walker) file() (*segment.File, error) {
-	f, err := segment.Open(w.path, w.magic())
+	f, err := segment.Open(w.path, w.magic(), w.sum)
 	if err != nil {
 		return nil, fmt.Errorf("usage log: %w", err)
 	}

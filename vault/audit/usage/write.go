@@ -24,6 +24,7 @@ func (l *Log) Run(ctx context.Context) error {
 		stop()
 		indexer.Wait()
 		l.index.finish(context.WithoutCancel(ctx))
+		l.inherited.close()
 	}()
 	tick := time.NewTicker(FlushEvery)
 	defer tick.Stop()

@@ -8,6 +8,8 @@
 //	log.age         the lifecycle log from its floor up to the same index, likewise: each event behind its length, 32 bits big endian
 //	SHA256SUMS      the hashes of the others, signed by the node that wrote them (a C2SP signed note)
 //
+// One field of the manifest is encrypted like the state, and has the nodes' settings.
+//
 // What took a right away since a backup is a smaller file of the same kind (WriteRestrictions). So is an increment (WriteIncrement),
 // which has changes.age in the place of state.age, and only the later part of the log.
 //

@@ -47,6 +47,9 @@ type Manifest struct {
 	Algorithms []string
 	Master     fsm.Master   // without the ceremony and date of its genesis
 	Rosters    []fsm.Roster // from the genesis on; the last one names who can open the backup
+	// EncryptedSettings is an age file that Content.Settings opens. It is no member of the archive, because older releases refuse
+	// unknown members, and skip unknown fields.
+	EncryptedSettings []byte
 }
 
 // Roster names the custodians who can open the backup, and how many of them are needed.
@@ -98,6 +101,7 @@ type manifestText struct {
 	Algorithms []string     `json:"algorithms"`
 	Master     masterText   `json:"master"`
 	Rosters    []rosterText `json:"rosters"`
+	Settings   []byte       `json:"encrypted_settings,omitempty"`
 }
 
 type masterText struct {
@@ -149,7 +153,7 @@ func each[A, B any](all []A, convert func(A) B) []B {
 
 func (m Manifest) encode() ([]byte, error) {
 	t := manifestText{
-		Level: m.Level, Material: m.Material, Changes: m.Changes,
+		Level: m.Level, Material: m.Material, Changes: m.Changes, Settings: m.EncryptedSettings,
 		Format: Format, Cluster: m.Cluster, Epoch: m.Epoch, Index: m.Index, Time: m.Time, Written: m.Written, Node: m.Node, Alone: m.Alone, Identity: m.Identity, Software: m.Software,
 		Digest: hex.EncodeToString(m.Digest[:]), Checkpoint: m.Checkpoint, First: m.First, Since: m.Since, Algorithms: m.Algorithms,
 		Master: masterText{m.Master.Generation, m.Master.Threshold, m.Master.Commitments, m.Master.Check, m.Master.Backup},
@@ -192,7 +196,7 @@ func decodeManifest(text []byte) (Manifest, error) {
 		return Manifest{}, fmt.Errorf("%w: the digest of its state is malformed", ErrBackup)
 	}
 	m := Manifest{
-		Level: max(t.Level, t.StateLevel), Material: t.Material, Changes: t.Changes,
+		Level: max(t.Level, t.StateLevel), Material: t.Material, Changes: t.Changes, EncryptedSettings: t.Settings,
 		Cluster: t.Cluster, Epoch: t.Epoch, Index: t.Index, Time: t.Time, Written: t.Written, Node: t.Node, Alone: t.Alone, Identity: t.Identity, Software: t.Software,
 		Digest: [32]byte(digest), Checkpoint: t.Checkpoint, First: t.First, Since: t.Since, Algorithms: t.Algorithms,
 		Master: fsm.Master{Generation: t.Master.Generation, Threshold: t.Master.Threshold, Commitments: t.Master.Commitments, Check: t.Master.Check, Backup: t.Master.Backup},

@@ -51,7 +51,7 @@ var (
 	ErrLog = errors.New("the lifecycle log on this node's disk is incomplete or does not match the state")
 )
 
-// Source is what a backup is made of. Every field is needed.
+// Source is what a backup is made of. Every field but Settings is needed.
 type Source struct {
 	State *fsm.State
 	Alone bool // the node's own, because no leader answered
@@ -61,6 +61,7 @@ type Source struct {
 	Identity crypto.Signer // the node's
 	Software string
 	Now      time.Time
+	Settings map[fsm.NodeID]Settings
 }
 
 // Write writes a backup as a stream, and returns what its manifest says. It needs no master: a sealed node writes one as well. What was written is of no use if it
@@ -101,12 +102,15 @@ func (s Source) write(w io.Writer, follows Manifest, contents map[string]func(io
 		return Manifest{}, err
 	}
 	m.Since, m.Base, m.Material, m.Changes = follows.Since, follows.Base, follows.Material, follows.Changes
+	to := ceremony.BackupRecipient(m.Master.Backup)
+	if m.EncryptedSettings, err = encryptSettings(to, s.Settings); err != nil {
+		return Manifest{}, err
+	}
 	text, err := m.encode()
 	if err != nil {
 		return Manifest{}, err
 	}
 	a := archive{zip: zip.NewWriter(w), at: s.Now.UTC()}
-	to := ceremony.BackupRecipient(m.Master.Backup)
 	for _, name := range m.members() {
 		write := func(w io.Writer) error { _, err := w.Write(text); return err }
 		if name == sumsName {

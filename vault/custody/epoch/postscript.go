@@ -64,7 +64,7 @@ func readPostscript(file []byte) (*postscript, error) {
 		return nil, nil
 	}
 	encoded, _, whole := bytes.Cut(rest, []byte(postscriptEnd))
-	body, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(encoded), nil))
+	body, err := base64.StdEncoding.AppendDecode(nil, textfile.WithoutSpace(encoded))
 	var p postscript
 	if !whole || err != nil || decoding.Unmarshal(body, &p) != nil || !slices.Contains([]KeyMaker{"", ByOperator, ByOwner}, p.KeyMaker) {
 		return nil, errPostscript

@@ -16,7 +16,8 @@ var page string
 // titles say what each ceremony is for.
 var titles = map[fsm.Purpose]string{
 	fsm.PurposeGenesis: "Making the master key", fsm.PurposeUnseal: "Unsealing the cluster", fsm.PurposeRoster: "Signing a roster of nodes",
-	fsm.PurposeAppointment: "Appointing an administrator", fsm.PurposeCustodians: "Dealing new shares of the master key", fsm.PurposeRotation: "Rotating the master key",
+	fsm.PurposeAppointment: "Appointing an administrator or approvers",
+	fsm.PurposeCustodians:  "Dealing new shares of the master key", fsm.PurposeRotation: "Rotating the master key",
 }
 
 // Page writes the minutes as one HTML file for printing, which loads nothing else.

@@ -178,7 +178,7 @@ const minSignature = 48
 
 // Signature decodes a binary signature that was saved in hexadecimal or base64. It returns any other file unchanged.
 func Signature(file []byte) []byte {
-	text := string(bytes.Join(bytes.Fields(Unmarked(file)), nil))
+	text := string(WithoutSpace(Unmarked(file)))
 	decoders := []func(string) ([]byte, error){hex.DecodeString, base64.RawStdEncoding.DecodeString, base64.RawURLEncoding.DecodeString}
 	for _, decode := range decoders {
 		if raw, err := decode(strings.TrimRight(text, "=")); err == nil && len(raw) >= minSignature {

@@ -46,6 +46,16 @@ func Unmarked(file []byte) []byte {
 	return text
 }
 
+// WithoutSpace returns a copy of a text without its white space, such as the line breaks in base64. It builds no list of the
+// words, which could take twelve times the size of the text.
+func WithoutSpace(text []byte) []byte {
+	joined := make([]byte, 0, len(text)) // never grows, so no part of a secret stays behind
+	for word := range bytes.FieldsSeq(text) {
+		joined = append(joined, word...)
+	}
+	return joined
+}
+
 // Secret returns the PIN or passphrase in a file as somebody would type it: unmarked, and without line ends after it. Spaces count. It wipes file.
 func Secret(file []byte) []byte {
 	defer clear(file)

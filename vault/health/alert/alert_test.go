@@ -130,9 +130,7 @@ func TestEachRule(t *testing.T) {
 		{Name: "rotates", RotateEvery: 2 * day},
 	} {
 		k.Algorithm = hsm.Ed25519
-		if _, _, err := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), k); err != nil {
-			t.Fatal(err)
-		}
+		createUsed(t, c, k)
 	}
 	ca, _, err := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), vault.NewKey{Name: "ca", Algorithm: hsm.ECDSAP256, Issues: fsm.IssuesX509})
 	if err != nil {
@@ -181,6 +179,7 @@ func TestEachRule(t *testing.T) {
 		n.after(on(7*day), time.Hour, "-clients-ending +reviews-overdue")
 		n.after(on(11*day), time.Hour, "+keys-ending")
 		n.after(on(21*day), time.Hour, "+issuers-ending")
+		n.after(on(51*day), time.Hour, "-issuers-ending +issuers-ending +issuers-stopped")
 		n.after(on(181*day), time.Hour, "+drills-overdue")
 		left := well.State.AdministratorsUntil(well.Now).Sub(well.Now)
 		n.after(on(left-29*day), time.Hour, "+clients-ending +administrator-renewal-due")

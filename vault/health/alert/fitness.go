@@ -21,7 +21,12 @@ func slowDisks(f Facts) string {
 			nodes = append(nodes, fmt.Sprintf("%s (now %s for an fsync)", id, of.DiskLatency.Round(time.Millisecond)))
 		}
 	}
-	return named("the disk is slow, hangs or fails", nodes)
+	return named("the disk is slow, hangs or fails", nodes) + when(all[f.Node].DiskSlow, "%s", shortOfCPU(f))
+}
+
+// shortOfCPU ends an alert that rests on the node's own timing, which includes its waits for a CPU.
+func shortOfCPU(f Facts) string {
+	return when(f.CPUShortage != "", "; the cause may be that %s is short of CPU time: %s", f.Node, f.CPUShortage)
 }
 
 func failingHSMs(f Facts) string {

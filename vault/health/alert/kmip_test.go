@@ -25,6 +25,22 @@ func TestAKMIPClientsCertificateEnds(t *testing.T) {
 	})
 }
 
+func TestTheNamesOfKMIPClientsFitAMessage(t *testing.T) {
+	c := vaulttest.Start(t, "n1")
+	long := strings.Repeat("d", 50)
+	for i := range 10 {
+		name := fmt.Sprint(long, i)
+		c.Issue(fsm.RoleUser, name, 20*day, 0)
+		rule := fsm.Rule{Who: fsm.Who(name), Actions: []string{string(fsm.OpFetch)}, Scope: "kmip/db"}
+		c.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: rule}}})
+	}
+	s := c.Node("n1").Replica.State()
+	what := alert.Describe("kmip-clients-ending", alert.Facts{Now: s.Time().Add(19 * day), State: s})
+	if len(what) > 512 || strings.Count(what, long) != 7 || !strings.HasSuffix(what, "has the rest") {
+		t.Errorf("%d bytes: %s", len(what), what)
+	}
+}
+
 func TestTwoKMIPObjectsShareAName(t *testing.T) {
 	c := vaulttest.Start(t)
 	state := func() *fsm.State { return c.Node("n1").Replica.State() }

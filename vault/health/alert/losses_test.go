@@ -1,6 +1,7 @@
 package alert_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -11,14 +12,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
+func createUsed(t *testing.T, c *vaulttest.Cluster, key vault.NewKey) {
+	t.Helper()
+	k, _, err := c.Node("n1").Keys.Create(t.Context(), c.Admin, vaulttest.Request(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Propose(fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{{Key: k.ID, Version: 1, At: k.CreatedAt}}})
+}
+
 func TestEachNewLossIsAnnounced(t *testing.T) {
 	c := vaulttest.Start(t, "n1")
 	now, n1 := time.Now(), c.Node("n1")
 	create := func(k vault.NewKey) *fsm.State {
 		k.Algorithm = hsm.AES256GCM
-		if _, _, err := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), k); err != nil {
-			t.Fatal(err)
-		}
+		createUsed(t, c, k)
 		return n1.Replica.State()
 	}
 	first := create(vault.NewKey{Name: "first", DeactivateAt: now.Add(20 * day), RotateEvery: 10 * day})
@@ -52,4 +60,12 @@ func TestEachNewLossIsAnnounced(t *testing.T) {
 		n.start()
 		n.after(at(5*day, whileDown), time.Minute, again)
 	})
+}
+
+func TestNoAlertAdvisesADestruction(t *testing.T) {
+	for _, r := range alert.Rules {
+		if advice := r.Why + " " + r.Next + " "; strings.Contains(advice, "destroy ") {
+			t.Errorf("%s: %s", r.Name, advice)
+		}
+	}
 }

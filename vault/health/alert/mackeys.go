@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// macKeysRotating counts the HMAC keys whose class will soon change the answers of AWS's GenerateMac. The state does not record the
+// macKeysRotating finds the HMAC keys whose class will soon change the answers of AWS's GenerateMac. The state does not record the
 // protocol of a use, so a key counts if it has been used, and the holder of an AWS credential may make MACs with it.
-func macKeysRotating(f Facts) string {
+func macKeysRotating(f Facts) (all []calendar.Entry) {
 	var credentials []fsm.Certificate
 	for _, c := range f.State.Certificates("", 0) {
 		if c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().After(f.Now) {
@@ -18,16 +19,15 @@ func macKeysRotating(f Facts) string {
 		}
 	}
 	if len(credentials) == 0 {
-		return ""
+		return nil
 	}
-	n := 0
 	for k := range f.State.Walk(fsm.KeyWalk{}) {
 		if strings.HasPrefix(k.Algorithm, "hmac-") && rotatesSoonByClass(f, k) &&
 			slices.ContainsFunc(credentials, func(c fsm.Certificate) bool { return mayMAC(f.State, c, k) }) {
-			n++
+			all = append(all, about(k.Name)...)
 		}
 	}
-	return count(n, "HMAC key of AWS clients is", "HMAC keys of AWS clients are", "about to be rotated by a class")
+	return all
 }
 
 // rotatesSoonByClass reports whether a key that has been used is near the rotation that its class demands. An owner who has given the

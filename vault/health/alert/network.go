@@ -63,7 +63,8 @@ func relayed(f Facts) string {
 }
 
 func impaired(f Facts) string {
-	return named("new connections or full-size packets fail, with no relay, on the link to", f.Impaired)
+	return named("new connections or full-size packets fail, with no relay, on the link to", f.Impaired) +
+		when(len(f.Impaired) > 0, "%s", shortOfCPU(f))
 }
 
 func unresolved(f Facts) string {

@@ -104,10 +104,8 @@ var promRules = []promRule{
 		summary:     "The last certificate of the {{ $labels.certificate }} expires within 21 days.",
 		description: `Renew it. See conclave help certificates.`},
 	{name: "ConclaveClientsExpiring", of: []string{"clients-ending"}, wait: 15 * time.Minute,
-		expr:    `min by (job) (conclave_clients_expiring) > 0`,
-		summary: `{{ $value }} clients have not renewed their certificates or tokens.`,
-		description: `Find them with conclave client-cert list and conclave token list. Have them renewed or replaced; revoke ` +
-			`those that are retired.`},
+		summary:     "Certificates or tokens are about to expire, or have expired while in use.",
+		description: "Run conclave report calendar --alert clients-ending. Renew or replace them, and revoke those that are retired."},
 	{name: "ConclaveBackupFailed", of: []string{"backup-failed"}, wait: 30 * time.Minute,
 		expr:        `conclave_backup_failed == 1`,
 		summary:     `The latest backup of {{ $labels.instance }} failed.`,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 )
 
@@ -41,6 +42,9 @@ type Facts struct {
 	Shares string
 	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
 	Hung string
+	// Node is the node that knows these facts. CPUShortage says how it is short of CPU time.
+	Node        fsm.NodeID
+	CPUShortage string
 	// When the node's certificate for clients ends, and the cluster's authority; zero: there is none.
 	Certificate, Authority time.Time
 	// HostCertificate is when the first of the operator's certificates for the API port ends; zero: there is none.
@@ -60,7 +64,7 @@ type Facts struct {
 	// Refused counts the requests that this process has refused. Watch turns it into the count of the last RefusalsWithin.
 	Refused uint64
 
-	losses map[string]causes // by alert; nil: they have not been looked for
+	dates map[string]dates // by alert; nil: they have not been looked for
 }
 
 // Summary holds the facts about the cluster that the status reports too. A node reads them from its state, and a client from the
@@ -105,6 +109,12 @@ type Rule struct {
 	gathered bool
 	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
 	unanimous bool
+	// repeats: it is raised again for each date that it has not announced.
+	repeats bool
+	// find and describe stand in place of what. hasNames: describe names the keys, so a caller need not be told them again.
+	find     finder
+	describe describer
+	hasNames bool
 }
 
 // Watched reports whether nodes raise the condition.
@@ -112,7 +122,20 @@ func (r Rule) Watched() bool { return !r.gathered }
 
 // Describe evaluates the named condition without its waiting time, and returns "" if it does not hold.
 // It is for the conditions that need no Facts.State.
-func Describe(name string, f Facts) string { return Alert{Name: name}.Rule().what(f) }
+func Describe(name string, f Facts) string {
+	what, _ := Alert{Name: name}.Rule().evaluate(f)
+	return what
+}
+
+func (r Rule) evaluate(f Facts) (what string, entries *findings) {
+	if r.find == nil {
+		return r.what(f), nil
+	}
+	if found := r.find(f); len(found) > 0 {
+		return r.describe(found), f.indexed(r.Name, found)
+	}
+	return "", nil
+}
 
 // Limits of the rules. The status and the rules for Prometheus use the same ones.
 const (
@@ -122,17 +145,16 @@ const (
 	// maxDates bounds the dates of keys that one check looks at.
 	maxDates = 50_000
 
-	authorityWithin       = 21 * day // for the cluster's CA and the last administrator's certificate
-	renewalWithin         = 30 * day // for the first notice of the latter
+	authorityWithin       = calendar.AuthorityWithin
+	renewalWithin         = calendar.Month // for the first notice about the last administrator's certificate
 	restartShown          = time.Hour
-	nodeCertificateWithin = 14 * day
-	keysWithin            = 30 * day // for deactivations, destructions and the certificates of CAs
+	nodeCertificateWithin = calendar.NodeCertificateWithin
+	keysWithin            = calendar.Month
 	compromiseShown       = 30 * day
-	awsCredentialsWithin  = 30 * day
 	missedBackups         = 2
 	savedWithin           = time.Minute
-	kmipClientWithin      = 30 * day
-	scarceDivisor         = 4 // four fifths are taken: an owner of so many keys needs months to react
+	kmipClientWithin      = calendar.Month
+	scarceDivisor         = calendar.ScarceDivisor
 )
 
 // NodeGone is also raised by Merge.
@@ -170,7 +192,8 @@ var Rules = []Rule{
 	{Name: HSMFailing, Severity: Critical, Cluster: true,
 		Why: "that node cannot reliably use keys or accept connections", Next: "conclave help monitoring", what: failingHSMs},
 	{Name: DiskSlow, Severity: Warning, Cluster: true,
-		Why: "revocations and elections may have to wait for that disk", Next: "conclave help monitoring", what: slowDisks},
+		Why:  "revocations and elections may have to wait for that disk; CPU throttling can look the same",
+		Next: "conclave help monitoring", what: slowDisks},
 	{Name: TreeDiffers, Severity: Critical, Next: "conclave help history-differs",
 		Why: "either an old copy of some node's disk has rolled the cluster back and undone revocations, or somebody changed a node's files",
 		what: func(f Facts) string {
@@ -216,58 +239,61 @@ var Rules = []Rule{
 	{Name: "administrator-ending", Severity: Critical, Cluster: true, slow: true,
 		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave help last-administrator",
 		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, authorityWithin) }},
-	{Name: "clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "they will be refused",
-		Next: "conclave client-cert list",
-		what: func(f Facts) string {
-			return count(f.State.Schedule().CountExpiring(f.Now), "client has", "clients have",
-				"only certificates or tokens in the last tenth of their lifetime")
-		}},
+	datedRule(calendar.ClientsEnding, Warning, "their clients are refused from then on; renew or replace each one, or revoke it", "",
+		listed("credential is", "credentials are", "about to expire, or expired", credentialItem)),
+	datedRule(calendar.ApproversEnding, Warning, "nothing that such a rule covers can be approved; the approvers must renew in time", "",
+		listed("approval rule is", "approval rules are", "losing the quorum", quorumItem)),
+	datedRule(calendar.ExternalCAsEnding, Warning, "its clients will be refused; trust its next certificate in place of this one", "",
+		listed("certificate of an external CA is", "certificates of external CAs are", "ending", withExpiry)),
 	{Name: "kmip-clients-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding},
+		Why: "a database notices only at its next restart, and then does not start", Next: "conclave help kmip", what: kmipClientsEnding,
+		repeats: true},
 	{Name: "kmip-duplicate-names", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "a database that finds two objects under its key's name may use neither", Next: "conclave kmip list --duplicates",
-		what: kmipDuplicateNames},
-	{Name: "aws-credentials-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why:  "without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
-		Next: "conclave aws credential list",
-		what: func(f Facts) string {
-			return count(f.State.Schedule().CountEndingAWSCredentials(f.Now, awsCredentialsWithin),
-				"AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired")
-		}},
+		find: kmipDuplicateNames, hasNames: true,
+		describe: listed("folder has", "folders have", "KMIP objects that share a name", byName)},
+	datedRule(calendar.AWSEnding, Warning,
+		"without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
+		"conclave aws credential list",
+		listed("AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired", credentialItem)),
 	{Name: "aws-mac-keys-rotating", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why:  "GenerateMac will give other answers, so a program that searches by MAC will miss its older records",
-		Next: "conclave help aws-kms", what: macKeysRotating},
+		Next: "conclave help aws-kms", find: macKeysRotating,
+		describe: counted("HMAC key of AWS clients is", "HMAC keys of AWS clients are", "about to be rotated by a class")},
 	{Name: "host-certificate-ending", Severity: Warning,
 		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
 		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},
-	lossRule(keysEnding, Warning, "no new version will replace them, so they will stop signing and encrypting",
-		coming("key is", "keys are", "deactivated")),
-	lossRule(decryptionEnding, Warning, "data that is not re-encrypted by then can be decrypted only by exception",
+	datedRule(calendar.KeysEnding, Warning, "no new version will replace them, so they will stop signing and encrypting", listLosses,
+		keysEnding),
+	datedRule(calendar.DecryptionEnding, Warning, "data that is not re-encrypted by then can be decrypted only by exception", listLosses,
 		coming("key version stops", "key versions stop", "decrypting or verifying MACs")),
-	lossRule(decryptionEnded, Warning, "data that was not re-encrypted can be decrypted only by exception",
+	datedRule(calendar.DecryptionEnded, Warning, "data that was not re-encrypted can be decrypted only by exception", "",
 		past("key versions have reached the end of their recipient period")),
+	datedRule(calendar.VersionsRunningOut, Warning, "such a key is no longer rotated, and stops at the end of its originator period", "",
+		counted("key is", "keys are", "within 30 days of the limit of 1000 versions, or at it")),
 	{Name: "keys-stolen-twins", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why:  "an attacker has their material, but they are not reported as compromised; key show on the compromised key lists them",
 		Next: "conclave help stolen-key",
-		what: func(f Facts) string {
-			return count(f.State.Compromises().CountTwins(), "key is", "keys are", "the same as a compromised one")
-		}},
-	{Name: "issuers-ending", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why:  "the certificates that they issue expire early, and they stop issuing when their own certificate expires",
-		Next: "conclave ca list",
-		what: func(f Facts) string {
-			return count(f.State.Issuers().CountEnding(f.Now.Add(keysWithin)),
-				"certificate authority needs", "certificate authorities need", "the next certificate")
-		}},
+		find: stolenTwins, describe: counted("key is", "keys are", "the same as a compromised one")},
+	datedRule(calendar.IssuersEnding, Warning,
+		"the certificates that they issue expire early, and they stop issuing when their own certificate expires", "conclave ca list",
+		listed("certificate authority needs", "certificate authorities need", "the next certificate", byName)).withNames(),
+	{Name: "issuers-stopped", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "requests for certificates or tokens fail, including renewals", Next: "conclave ca list",
+		find: issuers(stopped), hasNames: true, describe: listed("CA", "CAs", "cannot issue", byName)},
+	{Name: "issuers-without-crl", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "some verifiers refuse the valid certificates, and others accept the revoked ones",
+		Next: "conclave help ca-no-crl", find: issuers(lacksCRL), hasNames: true,
+		describe: listed("CA has", "CAs have", "unexpired certificates without a CRL", byName)},
 	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
-		what: func(f Facts) string {
-			return count(f.State.Issuers().CountDistrusted(), "certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")
-		}},
+		find:     issuers(distrusted),
+		describe: counted("certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")},
 	{Name: "rotations-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute, Why: "keys are used for longer than is allowed; the cluster rotates only while it is unsealed", Next: "conclave status",
-		what: func(f Facts) string {
-			dates := f.State.Schedule()
-			return count(dates.Count(f.Now.Add(-time.Hour), fsm.DueRotate)+dates.CountWorn(maxDates), "rotation is", "rotations are", "overdue")
-		}},
+		find: rotationsOverdue, describe: counted("rotation is", "rotations are", "overdue")},
+	{Name: "steps-stuck", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute,
+		Why:  "versions are not switched or destroyed as planned; a destruction waits for every node, and after a restore for an officer",
+		Next: "conclave help stuck-steps", find: stepsStuck,
+		describe: counted("scheduled step of a key is", "scheduled steps of keys are", "stuck")},
 	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial,
 		Why: "nobody knows whether their shares still exist", Next: "conclave ceremony drill --identity FILE",
 		read: func(f *Facts) {
@@ -276,11 +302,12 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return count(f.DrillsOverdue, "custodian has", "custodians have", "not proved possession of their share for 180 days")
 		}},
-	{Name: "reviews-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why: "they stay in force, and nobody has confirmed that they are still needed", Next: "conclave grant list --overdue",
-		what: func(f Facts) string {
-			return count(those(f.State.Access().Grants(), func(g *fsm.Grant) bool { return !g.Deny && f.Now.After(g.ReviewBy) }), "grant is", "grants are", "past the date of review")
-		}},
+	{Name: "renewals-blocked", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why:  "their certificates will be cut short, and then they stop issuing; the list gives the reason and the command for each",
+		Next: "conclave ca list", find: issuers(renewalBlocked),
+		describe: counted("certificate authority", "certificate authorities", "cannot be renewed automatically")},
+	datedRule(calendar.ReviewsOverdue, Warning, "they stay in force, and nobody has confirmed that they are still needed",
+		"conclave grant list --overdue", counted("grant is", "grants are", "past the date of review")).once(),
 	{Name: "approvals-waiting", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "a request expires after 24 hours, and its command is not executed", Next: "conclave request list",
 		what: func(f Facts) string {
@@ -315,9 +342,7 @@ var Rules = []Rule{
 	{Name: "destruction-held", Severity: Warning, Cluster: true, Needs: overseers,
 		Why:  "such a version stays unusable, and is not destroyed, until an officer cancels the destruction or overrides the protection",
 		Next: "conclave key list --state destroy-scheduled",
-		what: func(f Facts) string {
-			return count(f.State.Schedule().CountHeld(), "destruction is", "destructions are", "held because the version is in use")
-		}},
+		slow: true, find: destructionsHeld, describe: counted("destruction is", "destructions are", "held because the version is in use")},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
 		what: func(f Facts) string {
@@ -336,7 +361,7 @@ var Rules = []Rule{
 	{Name: "link-relayed", Severity: Warning, hold: linkHold, calm: networkCalm,
 		Why: "the link is slower, and depends on the relay", Next: "conclave status", what: relayed},
 	{Name: "link-impaired", Severity: Warning, hold: linkHold, calm: time.Minute,
-		Why:  "a node can stop serving; check the MTU and the firewall between the nodes",
+		Why:  "a node can stop serving; check the MTU and the firewall between the nodes, and both for CPU throttling",
 		Next: "conclave status", what: impaired},
 	{Name: "dns-failing", Severity: Warning, hold: dnsHold, calm: time.Minute,
 		Why: "a node that changes its IP address will not be found", Next: "conclave help datacenters", what: unresolved},
@@ -376,14 +401,26 @@ var Rules = []Rule{
 			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
 				"no node has a record of a backup")
 		}},
-	lossRule(versionsEnding, Notice, "a caller who names such a version to sign or encrypt will be refused",
-		coming("superseded key version is", "superseded key versions are", "deactivated")),
-	lossRule(versionsEnded, Notice, "they no longer sign or encrypt", past("key versions were deactivated on their dates")),
-	lossRule(destructionComing, Notice, "a destruction can be cancelled only until its date",
+	datedRule(calendar.VersionsEnding, Notice, "a caller who names such a version to sign or encrypt will be refused", listLosses,
+		coming("superseded or unused key version is", "superseded or unused key versions are", "deactivated")),
+	datedRule(calendar.VersionsEnded, Notice, "they no longer sign or encrypt", listLosses,
+		past("key versions were deactivated on their dates")),
+	datedRule(calendar.DestructionComing, Notice, "a destruction can be cancelled only until its date", listLosses,
 		coming("key version is", "key versions are", "destroyed")),
-	lossRule(destructionDone, Notice, "the cluster can no longer decrypt what they protected", past("key versions were destroyed")),
+	datedRule(calendar.DestructionDone, Notice, "the cluster can no longer decrypt what they protected", listLosses,
+		past("key versions were destroyed")),
+	datedRule(calendar.KeysLapsed, Notice, "a job that runs rarely would be refused; the calendar names a help topic for each", "",
+		past("key versions that were once used have ended on their dates")).once(),
+	datedRule(calendar.ClientsLapsed, Notice, "a job that runs rarely would be refused; replace each one, or revoke it", "",
+		listed("credential has", "credentials have", "expired without a replacement", credentialItem)),
+	datedRule(calendar.IdentitiesRunningOut, Notice, "no new name can get a credential or log in once the limit is reached", "",
+		func([]calendar.Entry) string { return "the cluster has reached 80% of its limit on identities" }),
+	datedRule(calendar.RootsEnding, Notice,
+		"a root is never replaced automatically, and every verifier needs the next one before it is used", "conclave help ca-root",
+		listed("CA needs", "CAs need", "a new root", byName)).withNames(),
 	{Name: "key-compromised", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
-		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key", what: compromised},
+		Why: "what it protected may need to be replaced", Next: "conclave help stolen-key",
+		find: compromised, describe: counted("key was", "keys were", "reported as compromised within 30 days")},
 	{Name: "node-drained", Severity: Notice, Cluster: true,
 		Why: "it cannot use keys, and it stays sealed after a restart", Next: "conclave node undrain NODE",
 		read: readDrained, what: func(f Facts) string { return named("taken out of service", f.Drained) }},
@@ -428,41 +465,6 @@ func readDrained(f *Facts) {
 			f.Drained = append(f.Drained, string(n.ID))
 		}
 	}
-}
-
-func kmipClientsEnding(f Facts) string {
-	const shown = 10
-	ending := f.State.ObjectClientsEnding(f.Now, f.Now.Add(kmipClientWithin))
-	var names []string
-	for _, who := range ending[:min(len(ending), shown)] {
-		names = append(names, string(who))
-	}
-	text := "a certificate that expires within 30 days, or has expired: " + strings.Join(names, ", ")
-	inUse := f.State.CertificatesInUse(f.Now.Add(kmipClientWithin))
-	for _, c := range inUse[:min(len(inUse), shown)] {
-		text += fmt.Sprintf("; %s of %s is still used from %s", c.Serial, c.Name, strings.Join(c.Addresses, ", "))
-	}
-	return count(len(ending), "KMIP client has", "KMIP clients have", text)
-}
-
-func kmipDuplicateNames(f Facts) string {
-	const shown = 10
-	folders := f.State.FoldersWithDuplicates()
-	return count(len(folders), "folder has", "folders have",
-		"KMIP objects that share a name: "+strings.Join(folders[:min(len(folders), shown)], ", "))
-}
-
-func compromised(f Facts) string {
-	recent := func(v fsm.KeyVersion) bool {
-		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
-	}
-	n := 0
-	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistEnded(f.Now.Add(-compromiseShown))}) {
-		if slices.ContainsFunc(k.Versions, recent) {
-			n++
-		}
-	}
-	return count(n, "key was", "keys were", "reported as compromised within 30 days")
 }
 
 func when(is bool, format string, args ...any) string {
@@ -524,8 +526,10 @@ type Alert struct {
 	Node  string   `cbor:"-" json:"-"` // that it is about, as Merge says; empty: the cluster
 	Since fsm.Time `cbor:"since" json:"since"`
 	What  string   `cbor:"what" json:"what"`
-	// Causes is a digest of the losses that it announced, for the node's next process.
+	// Causes is a digest of the dates that it announced, for the node's next process.
 	Causes uint64 `cbor:"-" json:"causes,omitempty"`
+
+	entries *findings // only on the node that raised it; a pointer keeps alerts comparable
 }
 
 // Rule of an alert. One that only a newer release knows is shown to those who may read the log.
@@ -553,6 +557,15 @@ func raisedByAll(raised map[string][]Alert, name string) bool {
 	return true
 }
 
+func longestText(raised map[string][]Alert, name string) (what string) {
+	for _, node := range slices.Sorted(maps.Keys(raised)) {
+		if at := index(raised[node], name); at >= 0 && len(raised[node][at].What) > len(what) {
+			what = raised[node][at].What
+		}
+	}
+	return what
+}
+
 // Merge makes one list of what the nodes have raised, the critical alerts first. An alert about the cluster is in it once, as the node says it that raised it first.
 // Silent nodes are in it at once: their alerts are not known, and an empty list would say that they have none.
 func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool) (all []Alert) {
@@ -561,6 +574,9 @@ func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool
 			r := a.Rule()
 			if !r.Cluster {
 				a.Node = node
+			}
+			if a.Name == DiskSlow {
+				a.What = longestText(raised, a.Name) // only the slow node itself can add that it is short of CPU time
 			}
 			if r.unanimous && !raisedByAll(raised, a.Name) {
 				continue

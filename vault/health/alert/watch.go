@@ -42,8 +42,8 @@ type Watch struct {
 	recorded []Alert   // as raised, and not yet as cleared
 	unsaved  bool
 
-	losses     map[string]causes // several rules share this walk over the keys
-	lossesRest time.Time         // until when it is not repeated
+	dates     map[string]dates // several rules share this walk over the calendar
+	datesRest time.Time        // until when it is not repeated
 }
 
 type watched struct {
@@ -112,12 +112,12 @@ func (w *Watch) look(ctx context.Context) {
 	}
 	w.refused = append(w.refused[max(0, len(w.refused)-int(RefusalsWithin/lookEvery)):], f.Refused)
 	f.Refused -= w.refused[0]
-	if began := time.Now(); f.Complete && !began.Before(w.lossesRest) {
-		if w.losses = findLosses(f.State, f.Now); time.Since(began) >= quick {
-			w.lossesRest = began.Add(slowEvery)
+	if began := time.Now(); f.Complete && !began.Before(w.datesRest) {
+		if w.dates = findDates(f.State, f.Now); time.Since(began) >= quick {
+			w.datesRest = began.Add(slowEvery)
 		}
 	}
-	f.losses = w.losses
+	f.dates = w.dates
 	for i, r := range Rules {
 		s, now := &w.rules[i], time.Now()
 		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
@@ -126,7 +126,7 @@ func (w *Watch) look(ctx context.Context) {
 		if r.read != nil {
 			r.read(&f)
 		}
-		what := r.what(f)
+		what, entries := r.evaluate(f)
 		if r.slow && time.Since(now) >= quick {
 			s.rests = now.Add(slowEvery)
 		}
@@ -135,11 +135,12 @@ func (w *Watch) look(ctx context.Context) {
 		}
 		s.what = what
 		switch lasted := now.Sub(s.changed); {
-		case what != "" && s.alert != nil && !s.hasNews(f.losses[r.Name], f.Now):
+		case what != "" && s.alert != nil && !s.hasNews(r, f.dates[r.Name].causes, f.Now):
 			s.alert.What = what
+			s.alert.entries = entries
 		case what != "" && lasted >= r.hold:
-			s.announced = f.losses[r.Name]
-			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what, Causes: s.announced.digest()}
+			s.announced = f.dates[r.Name].causes
+			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what, Causes: s.announced.digest(), entries: entries}
 			say := w.cfg.Logger.Warn
 			if r.Severity == Notice {
 				say = w.cfg.Logger.Info

@@ -1,50 +1,108 @@
 package misuse
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-// A caller who asks for a protected version holds its destruction. That is reported apart from the record of misuse, which may be
-// folded or acknowledged. A node keeps at most one item for each version that is scheduled for destruction.
+// A caller who has the right, and is refused because of a version's state, depends on that version. That is reported apart from the
+// record of misuse, which may be folded or acknowledged. A node keeps at most one item for each version.
 
 // wantedVersion reports whether the caller had the right, and meant the versions that were refused. Rights are checked before states.
 func (c Call) wantedVersion() bool {
 	return !c.Searched && (errors.Is(c.Err, guard.ErrKeyState) || hasCode(c.Err, fsm.CodeState))
 }
 
-// noteAsked remembers an attempt that holds a destruction. Once that is held, attempts are reported as rarely as uses are.
-func (m *Monitor) noteAsked(s *fsm.State, seen fsm.Misuse) {
-	k := s.KeyRecord(seen.Key)
-	v := k.VersionRecord(seen.Version)
-	use, _ := s.Ledger().Record(k.ID).Version(seen.Version)
-	if known := v.DestroyAt.IsZero() && seen.Last.Before(use.LastAsked.Add(fsm.LastUseWithin)); known || !s.Protects(k, v) {
+// noteAsked adds such a caller to the usage summary, and has the attempt reported to the ledger.
+func (m *Monitor) noteAsked(s *fsm.State, c Call) {
+	searched := c.Searched && !denied(c.Err)
+	if !c.Action.Deed().Uses() || (!searched && !c.wantedVersion()) {
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.asked[fsm.UsedVersion{Key: k.ID, Version: v.Version, Asked: true}] = true
+	k := s.KeyRecord(c.Key)
+	if k == nil {
+		return
+	}
+	versions := c.Versions
+	if len(versions) == 0 {
+		versions = []fsm.Version{0}
+	}
+	now, _ := m.plane.Clock.Known()
+	for _, n := range slices.Compact(slices.Sorted(slices.Values(versions))) {
+		v := k.VersionRecord(cmp.Or(n, k.Primary))
+		if v == nil || !stopped(s, k, v) {
+			continue
+		}
+		// A failed search may have meant any version that it skipped, or none. That doubt is enough only against a sign-off.
+		if searched && !v.SignedOff() {
+			continue
+		}
+		m.uses.CountPublic(usage.Entry{
+			Time: m.uses.Now(), KeyID: string(k.ID), Version: uint32(v.Version), Action: string(dependence.Asked),
+			Principal: string(c.Caller.ID), Address: c.Address,
+		})
+		if isNews(s, k, v, fsm.TimeOf(now)) {
+			m.queueAsked(fsm.UsedVersion{Key: k.ID, Version: v.Version, Asked: true})
+		}
+	}
 }
 
-// ReportAsked returns nil when every attempt so far that holds a destruction is committed.
+// stopped reports whether a version that may have data is suspended, held or has ended.
+func stopped(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) bool {
+	if v.State == fsm.StateActive {
+		cluster := s.Cluster()
+		return cluster.Lockdown(k) != nil || cluster.Hold.Holds(k)
+	}
+	return v.State > fsm.StateActive && v.State < fsm.StateDestroying
+}
+
+// isNews reports whether the ledger must hear of an attempt. One that holds no destruction and withdraws no sign-off is
+// reported as rarely as uses are.
+func isNews(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) bool {
+	protected := v.State == fsm.StateDestroyScheduled && s.Protects(k, v)
+	if !protected && s.FeatureLevel() < fsm.FinishedLevel {
+		return false
+	}
+	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	return v.SignedOff() || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(fsm.LastUseWithin))
+}
+
+// ReportAsked returns nil when every attempt so far that the ledger must hear of is committed.
 func (m *Monitor) ReportAsked(ctx context.Context) error {
+	select {
+	case m.reporting <- struct{}{}:
+		defer func() { <-m.reporting }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	m.mu.Lock()
 	all := slices.Collect(maps.Keys(m.asked))
+	clear(m.asked) // an attempt from now on needs its own report, because this one may already be applied
 	m.mu.Unlock()
-	for batch := range slices.Chunk(all, fsm.MaxReportedMisuses) {
+	for len(all) > 0 {
+		batch := all[:min(len(all), fsm.MaxReportedMisuses)]
 		if err := m.plane.Tell(ctx, fsm.RecordUse{Node: m.plane.Node, Versions: batch}); err != nil {
+			m.queueAsked(all...)
 			return err
 		}
-		m.mu.Lock()
-		for _, v := range batch {
-			delete(m.asked, v)
-		}
-		m.mu.Unlock()
+		all = all[len(batch):]
 	}
 	return nil
+}
+
+func (m *Monitor) queueAsked(versions ...fsm.UsedVersion) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, v := range versions {
+		m.asked[v] = true
+	}
+	m.awaken()
 }

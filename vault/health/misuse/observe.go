@@ -19,6 +19,7 @@ type Call struct {
 	Token string
 
 	Action   fsm.Action // empty: the call did not come as far
+	Implied  bool       // the call only stands for Action, so records name Method: see policy.NoteRefusedUse
 	Method   string
 	Address  string
 	Key      fsm.KeyName
@@ -32,15 +33,13 @@ type Call struct {
 // Observe counts a call if it is misuse.
 func (m *Monitor) Observe(c Call) {
 	s := m.plane.State()
+	m.noteAsked(s, c)
 	if !s.Misuses().Recorded() {
 		return
 	}
 	for _, seen := range c.judge(s) {
 		now, _ := m.plane.Clock.Known()
 		seen.First, seen.Last, seen.Seen, seen.Count = fsm.TimeOf(now), fsm.TimeOf(now), s.Applied(), 1
-		if seen.Kind == fsm.DestructionTried && c.wantedVersion() {
-			m.noteAsked(s, seen)
-		}
 		m.add(s, seen.Cleaned())
 	}
 }
@@ -51,7 +50,7 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 	k, uses := s.KeyRecord(c.Key), c.Action.Deed().Uses()
 	found := func(kind fsm.MisuseKind, version fsm.Version, which string) {
 		m := fsm.Misuse{Kind: kind, Who: who, Version: version, Which: which, Action: c.Method, Credential: credential, Address: c.Address}
-		if c.Action != "" {
+		if c.Action != "" && !c.Implied {
 			m.Action = string(c.Action)
 		}
 		if k != nil {
@@ -59,6 +58,8 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 		}
 		if m.Detail = "it was allowed"; c.Err != nil {
 			m.Detail = c.Err.Error()
+		} else if c.Searched {
+			m.Detail = "no usable version matched its input"
 		}
 		all = append(all, m)
 	}

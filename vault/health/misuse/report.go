@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
@@ -28,19 +29,23 @@ const (
 // Monitor collects the attempts that one node sees, and reports them to the cluster.
 type Monitor struct {
 	plane        *control.Plane
+	uses         *usage.Log
 	news, repeat *rate.Limiter
 	wake         chan struct{}
+	// reporting admits one ReportAsked at a time. A second report of the same attempt could withdraw a later sign-off.
+	reporting chan struct{}
 
 	mu      sync.Mutex
 	pending map[fsm.MisuseKind]map[string]*fsm.Misuse // by slot
 	sending []fsm.Misuse                              // taken from pending, and neither applied nor put back yet
-	asked   map[fsm.UsedVersion]bool                  // until they are committed: see ReportAsked
+	asked   map[fsm.UsedVersion]bool                  // see ReportAsked
 }
 
 // New makes a monitor and starts nothing.
-func New(plane *control.Plane) *Monitor {
+func New(plane *control.Plane, uses *usage.Log) *Monitor {
 	m := &Monitor{
-		plane: plane, news: rate.NewLimiter(rate.Every(newEvery), newBurst), repeat: rate.NewLimiter(rate.Every(repeatEvery), repeatBurst),
+		plane: plane, uses: uses, reporting: make(chan struct{}, 1),
+		news: rate.NewLimiter(rate.Every(newEvery), newBurst), repeat: rate.NewLimiter(rate.Every(repeatEvery), repeatBurst),
 		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{}, asked: map[fsm.UsedVersion]bool{},
 	}
 	for _, kind := range fsm.MisuseKinds() {
@@ -59,6 +64,10 @@ func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
 		seen = before.With(seen)
 	}
 	pending[slot] = &seen
+	m.awaken()
+}
+
+func (m *Monitor) awaken() {
 	select {
 	case m.wake <- struct{}{}:
 	default:

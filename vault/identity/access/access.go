@@ -158,7 +158,7 @@ func (f Filter) visible(s *fsm.State, c policy.Principal) (_ func(*fsm.Grant) bo
 			return false
 		}
 		if _, asked := sees[g.Scope]; !asked {
-			sees[g.Scope] = oversees(s, c, within(g.Scope))
+			sees[g.Scope] = Oversees(s, c, g.Scope)
 		}
 		return sees[g.Scope] || names(s, g, me, c.Groups)
 	}, nil
@@ -166,6 +166,16 @@ func (f Filter) visible(s *fsm.State, c policy.Principal) (_ func(*fsm.Grant) bo
 
 func oversees(s *fsm.State, c policy.Principal, on fsm.Resource) bool {
 	return policy.Authorize(s, c, fsm.ReadGrants, on) == nil || policy.Authorize(s, c, fsm.ActionGrant, on) == nil
+}
+
+// Oversees reports whether a caller may see all grants on a scope.
+func Oversees(s *fsm.State, c policy.Principal, scope fsm.Scope) bool {
+	return oversees(s, c, within(scope))
+}
+
+// AppliesTo reports whether a grant is for a caller, who therefore cannot confirm it in a review.
+func AppliesTo(s *fsm.State, c policy.Principal, g *fsm.Grant) bool {
+	return names(s, g, fsm.WhoOf(c.ID), c.Groups)
 }
 
 // names reports whether a grant is for somebody, by his name or by a group.

@@ -102,7 +102,7 @@ func (q Query) answer(s *fsm.State, c policy.Principal) (Explanation, error) {
 			return Explanation{}, invalid(fmt.Errorf("%s is a group: ask about one of its people, or see %s", who,
 				suggest.Command("conclave grant list --who %s", who)))
 		}
-		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), knownGroups(s, who), false
+		asked.ID, asked.Groups, asked.Factor = who.Actor(s.ClusterID()), sessionGroups(s, who), false
 	} else if !overseer && policy.Authorize(s, c, fsm.ReadKey, on) != nil && !asked.Ask(s, nil).Allowed {
 		asked.On.Key = nil // he hears what he would of a key that is not there
 	}
@@ -152,6 +152,10 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 	case q.On.Name != "" && class == nil:
 		e.Reasons = append(e.Reasons, "there is no key "+string(q.On.Name)+" yet")
 	}
+	if d.Action == fsm.ActionSignOff && e.Allowed {
+		e.Reasons = append(e.Reasons, "it needs only those approvals to destroy that were not given for the grant")
+		return e
+	}
 	for _, rule := range s.Approvals().For(d, class) {
 		e.Needs = append(e.Needs, "approval by "+rule.Quota())
 	}
@@ -168,7 +172,7 @@ func (e *Explanation) byGrants(s *fsm.State, q policy.Question) {
 		case misses != "":
 			missed = append(missed, text+" does not count: "+misses)
 		case g.Deny:
-			denies = append(denies, "denied by "+text)
+			denies = append(denies, "denied by "+text+q.WhyPresumed(g))
 		default:
 			allows = append(allows, "allowed by "+text)
 		}
@@ -178,6 +182,9 @@ func (e *Explanation) byGrants(s *fsm.State, q policy.Question) {
 	}
 	if len(allows) == 0 {
 		missed = append(missed, fmt.Sprintf("no role, label or grant gives %s %s here", e.Who, q.Deed.Action.Granted()))
+		if q.Deed.Action == fsm.ActionSignOff {
+			missed = append(missed, "the right and the approvals to destroy also allow a sign-off: ask about destroy")
+		}
 	}
 	for _, g := range s.Access().Grants() { // said of every key that he may not see, so it tells nothing
 		if class, byClass := g.Scope.Class(); byClass && len(allows) == 0 && q.On.Key == nil && !g.Deny && g.Covers(q.Deed, q.ID.Role()) && names(s, g, e.Who, q.Groups) {
@@ -198,10 +205,26 @@ func knownGroups(s *fsm.State, who fsm.Who) policy.Names {
 	if a.Provider == nil {
 		return policy.NamesOf(foreign.GroupsOf(*a, strings.TrimPrefix(string(who), a.Name+"/")))
 	}
-	if known := s.Access().Identity(who.Actor(s.ClusterID())); known != nil {
+	switch known := s.Access().Identity(who.Actor(s.ClusterID())); {
+	case known == nil:
+		return ""
+	case known.GroupsUnknown:
+		return policy.UnknownGroups
+	default:
 		return policy.NamesOf(known.Groups)
 	}
-	return ""
+}
+
+// sessionGroups is knownGroups, but also sees a missing claim in a login below fsm.ScopedDenyLevel, which only the session
+// records. It reads all credentials, which is too slow for a listing.
+func sessionGroups(s *fsm.State, who fsm.Who) policy.Names {
+	groups := knownGroups(s, who)
+	sessions := s.CredentialsOf(who.Actor(s.ClusterID()), s.Time())
+	byAge := func(a, b *fsm.Certificate) int { return cmp.Compare(a.IssuedAt, b.IssuedAt) }
+	if groups == "" && len(sessions) > 0 && slices.MaxFunc(sessions, byAge).Session().GroupsUnknown {
+		return policy.UnknownGroups
+	}
+	return groups
 }
 
 // UsesOf are the grants by which somebody may use a key.
@@ -229,6 +252,8 @@ type Holder struct {
 	Why string // of anything but yes
 	// Orphaned reports that nobody can call by the name.
 	Orphaned bool
+	Rules    []string // the ids of the grant in Through, and of the deny rules in Why
+	Group    fsm.Who  // set if the grant is to a group of which Who is a member
 }
 
 // WhoCan lists everybody whom a role, a label or a grant gives an action on a path. What is about more than one key includes the grants for parts of it.
@@ -260,7 +285,8 @@ func (k *Keeper) WhoCan(ctx context.Context, c policy.Principal, action, path st
 	}
 	all = search.holders(ctx)
 	slices.SortFunc(all, func(a, b Holder) int { return cmp.Or(cmp.Compare(a.Who, b.Who), cmp.Compare(a.Through, b.Through)) })
-	return slices.Compact(all), s.Applied(), ctx.Err()
+	same := func(a, b Holder) bool { return a.Who == b.Who && a.Through == b.Through && a.Why == b.Why }
+	return slices.CompactFunc(all, same), s.Applied(), ctx.Err()
 }
 
 // search finds who has one action on one path.
@@ -386,6 +412,12 @@ func (f search) approvers() (all []Holder) {
 // holder judges one way to the right. by is the grant, or the key whose label it is; nil: it is about all that is asked for.
 func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 	h := Holder{Who: who, Through: through, May: "yes"}
+	if by != nil && by.Who != "" {
+		h.Rules = []string{by.ID()}
+		if by.Who != who {
+			h.Group = by.Who
+		}
+	}
 	var limits []string
 	if by != nil && !f.covers(by) && by.Who == "" {
 		limits = append(limits, "only keys that name them, such as "+string(by.Scope))
@@ -402,20 +434,29 @@ func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 		}
 	}
 	if gone := f.gone(who); gone != "" {
-		return Holder{Who: who, Through: through, May: "no", Why: gone, Orphaned: true}
+		h.May = "no"
+		h.Why = gone
+		h.Orphaned = true
+		return h
 	}
 	groups := knownGroups(f.state, who)
+	var denies []string
 	for _, deny := range f.denies {
-		his, rule := names(f.state, deny, who, groups), deny.Rule
+		his := names(f.state, deny, who, groups) || policy.Presumed(deny, who, groups)
+		rule := deny.Rule
 		if f.deed.AnyContext() {
 			rule.Context = nil
 		}
 		switch {
 		case !f.deed.Grantable() || !deny.Covers(f.deed, who.Actor("").Role()) || by != nil && deny.Yields(f.deed, by):
 		case his && f.covers(deny) && !rule.Conditional():
-			return Holder{Who: who, Through: through, May: "no", Why: "deny " + deny.ID()}
+			h.May = "no"
+			h.Why = "deny " + deny.ID()
+			h.Rules = append(h.Rules, deny.ID())
+			return h
 		case his, who.IsGroup() && deny.Who.Authority() == who.Authority():
 			limits = append(limits, "but for deny "+deny.ID())
+			denies = append(denies, deny.ID())
 		}
 	}
 	if len(limits) > 0 {
@@ -424,45 +465,7 @@ func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 	if who.IsGroup() {
 		limits = append(limits, fmt.Sprintf("group %s: only %s knows its people", strings.TrimPrefix(string(who), "@"+who.Authority()+"/"), who.Authority()))
 	}
+	h.Rules = append(h.Rules, denies...)
 	h.Why = strings.Join(limits, "; ")
 	return h
-}
-
-// Past is somebody's use of a key, as the usage log has it.
-type Past struct {
-	policy.Call
-	Who    fsm.Actor
-	Action fsm.Action
-	Key    fsm.KeyName
-	Factor bool
-}
-
-// Replay says why a state would refuse a use; empty if it would not. Through gets the grants that allow it. The usage log has no contexts, so a rule that depends on one is named as a doubt.
-func (p Past) Replay(s *fsm.State, through func(*fsm.Grant)) (refused string) {
-	q := policy.Question{ID: p.Who, Groups: knownGroups(s, fsm.WhoOf(p.Who)), Call: p.Call, Factor: p.Factor, Deed: p.Action.Deed(), On: s.OfKey(p.Key)}
-	refused, doubt, denied := "no grant", "", ""
-	answer := q.Ask(s, func(g *fsm.Grant, misses string) {
-		switch {
-		case misses == policy.MissesContext && g.Deny:
-			doubt = "perhaps: deny " + g.ID() + " depends on the context"
-		case misses == policy.MissesContext:
-			through(g)
-			refused = "perhaps: grant " + g.ID() + " depends on the context"
-		case misses != "" && !g.Deny && refused == "no grant":
-			refused = "grant " + g.ID() + ": " + misses
-		case misses == "" && g.Deny:
-			denied = "deny " + g.ID()
-		case misses == "":
-			through(g)
-		}
-	})
-	if !answer.Allowed {
-		return cmp.Or(denied, refused)
-	}
-	if k := q.On.Key; k != nil && !k.Destroyed() {
-		if rules := s.Approvals().For(q.Deed, s.Classes().Record(k.Class)); len(rules) > 0 {
-			return "it needs approval by " + rules[0].Quota()
-		}
-	}
-	return doubt
 }

@@ -36,6 +36,8 @@ type Request struct {
 	// Destroys has the versions that an open request would destroy, and DestroysAfter the wait.
 	Destroys      []fsm.Version
 	DestroysAfter time.Duration
+	// Warnings say what an open request about a class would do at once. Lists leave them out.
+	Warnings []string
 	// OpenIn is the state in which the request is waiting or approved; nil for any other request.
 	OpenIn *fsm.State
 }
@@ -130,6 +132,9 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 	found := k.request(s, r)
 	found.Difference = s.Wallets().Difference(r)
 	if found.State == Waiting || found.State == Approved {
+		now, _ := k.plane.Clock.Known()
+		found.Warnings = classWarnings(s, c, found.Command, max(s.Time(), fsm.TimeOf(now)))
+		found.Warnings = append(found.Warnings, standingWarnings(s, found.Command)...)
 		err = found.addCurrent(s)
 	}
 	return found, s.Applied(), err

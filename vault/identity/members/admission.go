@@ -175,7 +175,18 @@ func JoinReply(raw []byte) (Membership, error) {
 // HandleJoin admits a node that presents a token. Any node can, sealed or not: it checks the token, seals the gossip key to the new node, and lets nothing out
 // before the state machine has used the token up. The new node gets no more than that: custodians decide about shares, and the authority signs only for nodes of their roster.
 func (k *Keeper) HandleJoin(ctx context.Context, payload []byte) ([]byte, error) {
-	return control.Serve(payload, func(q joinRequest) (Membership, error) { return k.admit(ctx, q) })
+	return k.HandleJoinWith(ctx, payload, nil)
+}
+
+// HandleJoinWith is HandleJoin for a restored cluster. An admitted node also gets the lost nodes' settings, which hold no secret.
+func (k *Keeper) HandleJoinWith(ctx context.Context, payload, savedSettings []byte) ([]byte, error) {
+	return control.Serve(payload, func(q joinRequest) (Membership, error) {
+		m, err := k.admit(ctx, q)
+		if err == nil {
+			m.SavedSettings = savedSettings
+		}
+		return m, err
+	})
 }
 
 func (k *Keeper) admit(ctx context.Context, q joinRequest) (Membership, error) {

@@ -83,6 +83,9 @@ func (k *Keeper) IssueCertificate(ctx context.Context, c policy.Principal, id fs
 	if old, _ := s.Certificate(c.Credential); holder == c.ID && len(old.Addresses) > 0 { // this machine has the new one now
 		k.NoteAddress(rec.Serial, c.Call.From)
 	}
+	if holder == c.ID {
+		k.cfg.Calls.Note(policy.Principal{ID: holder, Credential: rec.Credential}, c.Call.From)
+	}
 	rec, _ = k.plane.State().Certificate(rec.Credential) // with what the state machine adds
 	return cert, rec, written.Index, nil
 }

@@ -9,6 +9,7 @@
 //	secrets.go       what a node must know before it has a state; the gossip key
 //	admission.go     join tokens, and what they are good for
 //	certificates.go  clients' certificates, also those that custodians appoint administrators with
+//	approvers.go     the certificates with which custodians reappoint expired approvers
 //	nodes.go         orders about nodes; what this node says of itself; the feature level
 //	status.go        how all are
 //

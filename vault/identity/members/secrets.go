@@ -30,6 +30,8 @@ type Membership struct {
 	Level uint32 `json:"level,omitempty"`
 	// Seed is set by the node itself.
 	Seed Seed `json:"seed,omitzero"`
+	// SavedSettings is only in the reply to a node that joins after a restore: see Keeper.HandleJoinWith.
+	SavedSettings []byte `json:"-" cbor:"saved_settings,omitempty"`
 }
 
 // Seed says how a data directory depends on the seed of its token (hsm.Token.MakeSeed). The zero value means that it does not.

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -28,6 +29,7 @@ import (
 type Config struct {
 	Control *control.Plane
 	Seal    *seal.Keeper
+	Calls   *calendar.Calls
 	Version string // of the program, for status
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
 	ClusterAddr, APIAddr string
@@ -48,6 +50,8 @@ type Config struct {
 	SyslogTrouble func() string
 	// Alerts are those that this node has raised; nil: nobody watches.
 	Alerts func() []alert.Alert
+	// CheckHost checks this node's machine and settings. It may be nil.
+	CheckHost func() []HostCheck
 	// Authority returns the cluster's CA, for signatures within ctx.
 	Authority func(ctx context.Context) (*pki.Authority, error)
 }
@@ -83,10 +87,20 @@ const (
 	kindGossip = "gossip"
 )
 
-// StatusQuery says what a status may leave out. Nodes before release 0.5 send the zero value, and ignore the fields.
+// StatusQuery says what a status leaves out or adds. Nodes before release 0.5 send the zero value, and ignore the fields.
 type StatusQuery struct {
 	// SkipDigests leaves out the only part whose cost grows with the catalog.
 	SkipDigests bool `cbor:"skip_digests,omitempty"`
+	// CheckHosts asks for NodeStatus.HostChecks. Only administrators get them, because they name paths and weaknesses.
+	CheckHosts bool `cbor:"check_hosts,omitempty"`
+}
+
+// HostCheck is what a node found when it checked one aspect of its machine or settings. See vaultpb.HostCheck.
+type HostCheck struct {
+	Name   string `cbor:"name"`
+	Status string `cbor:"status"`
+	Found  string `cbor:"found"`
+	Advice string `cbor:"advice"`
 }
 
 // NodeStatus is one node as it sees itself.
@@ -133,6 +147,8 @@ type NodeStatus struct {
 	Network topology.View `cbor:"network"`
 	// Fitness is added by the node that was asked, from the views of all nodes; nil if it is unknown.
 	Fitness *topology.Fitness `cbor:"-"`
+	// HostChecks are empty unless the query asks for them, and for a node of release 0.5 or older.
+	HostChecks []HostCheck `cbor:"host_checks,omitempty"`
 	// Backup is nil where the node makes none.
 	Backup   *BackupStatus `cbor:"backup,omitempty"`
 	InRoster bool          `cbor:"-"` // by the state of the node that was asked
@@ -217,6 +233,8 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Exposure, st.Graces = s.Ceremonies().Exposure(), control.Holding(s)
 		st.Drills = slices.DeleteFunc(s.Ceremonies().Drills(), func(d fsm.Drill) bool { return !d.Overdue(fsm.TimeOf(k.plane.Now())) })
 	}
+	maySeeDetails := policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) == nil
+	q.CheckHosts = q.CheckHosts && maySeeDetails && c.ID.Role() == fsm.RoleAdministrator
 	var disowned bool
 	st.Nodes, disowned = k.askFor(ctx, s, q)
 	for _, n := range st.Nodes {
@@ -226,9 +244,12 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Wait, st.LowWait = max(st.Wait, n.Network.Wait), max(st.LowWait, n.Network.LowWait)
 	}
 	st.Alerts = takeAlerts(st.Nodes, func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{}) == nil })
+	if k.cfg.Alerts != nil {
+		st.Alerts = alert.ForCaller(s, c, st.Alerts, k.cfg.Alerts())
+	}
 	what, lasting := k.outage(s, st.Nodes)
 	st.Alerts = alert.WithOutage(st.Alerts, what, lasting)
-	if policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) != nil {
+	if !maySeeDetails {
 		hideDetails(st.Nodes)
 	}
 	if err := k.removed(s, disowned && leader == ""); err != nil {
@@ -496,6 +517,10 @@ func (k *Keeper) local(q StatusQuery) NodeStatus {
 	if i := slices.IndexFunc(alerts, func(a alert.Alert) bool { return a.Name == alert.ModuleHung }); i >= 0 {
 		lost = alerts[i].What // it also says whether the node will exit
 	}
+	var hostChecks []HostCheck
+	if q.CheckHosts && k.cfg.CheckHost != nil {
+		hostChecks = k.cfg.CheckHost()
+	}
 	disk := k.plane.Disk.Report()
 	return NodeStatus{
 		Alerts: alerts, Backup: backup, SyslogTrouble: syslog, RestartTrouble: k.cfg.Seal.RestartTrouble(), RotationTrouble: k.cfg.Seal.RotationTrouble(), Keeps: k.cfg.Seal.Keeps(),
@@ -504,7 +529,7 @@ func (k *Keeper) local(q StatusQuery) NodeStatus {
 		Understands: fsm.FeatureLevel,
 		Lease:       k.leased(s), Term: k.plane.Proposer.Term(), Version: k.cfg.Version,
 		DiskFree: disk.Free, DiskTotal: disk.Total, DiskFullIn: disk.FullIn, DiskTrouble: disk.Trouble(), UsageTrouble: k.cfg.UsageTrouble(),
-		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices,
+		AnchorTrouble: k.cfg.AnchorTrouble(), Notices: notices, HostChecks: hostChecks,
 		TangAddr: k.cfg.TangAddr, Seal: k.cfg.Seal.Mode(), Network: k.plane.Network(),
 	}
 }

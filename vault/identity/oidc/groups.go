@@ -56,6 +56,9 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 	if s.FeatureLevel() >= 2 {
 		open.Omitted, open.Session.GroupsUnknown = uint32(omitted+unreadable), missing || unreadable > 0 && len(names) == 0
 	}
+	if open.Session.GroupsUnknown && s.Access().DeniesGroupOf(a.Name) {
+		warnings = append(warnings, "because your groups are unknown, the deny rules for all groups of "+a.Name+" apply to you")
+	}
 	return warnings, nil
 }
 

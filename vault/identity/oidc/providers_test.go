@@ -144,10 +144,20 @@ func TestAMissingGroupsClaim(t *testing.T) {
 	s.expect(known(without), "")
 	s.grant("@sso/interns", true)
 	const refusal = "a deny names a group of sso"
-	s.expect(known(without), refusal)
+	s.expect(known(without), "")
 	s.expect(known(empty), "")
 	for _, claims := range []said{nil, {"groups": nil}, {"groups": said{"interns": true}}} {
 		s.answers(claims, refusal)
+	}
+
+	s = newSite(t, fsm.ScopedDenyLevel)
+	s.expect(s.trust(fsm.Provider{GroupsClaim: "groups"}, oidc.Credentials{}), "")
+	s.grant("@sso/interns", true)
+	for _, claims := range []said{nil, {"groups": nil}, {"groups": said{"interns": true}}} {
+		got := s.answers(claims, "")
+		if !got.Session().GroupsUnknown || !strings.Contains(strings.Join(got.Warnings, "\n"), "deny rules for all groups") {
+			t.Errorf("%v: session %+v, warnings %q", claims, got.Session(), got.Warnings)
+		}
 	}
 
 	s = newSite(t, 1)

@@ -10,8 +10,12 @@ import (
 // LedgerSkew is how much later than other records the ledger may date the same call, because they read the clock at different moments.
 const LedgerSkew = time.Minute
 
-// Asked is the action of a caller who was refused a protected version while it was scheduled for destruction. It is no use.
+// Asked is the action of a caller who had the right, and was refused because of the version's state. It is no use.
 const Asked = fsm.Action(fsm.InUseAsked)
+
+// Writes are the operations whose results only the same version's secret opens or verifies. A rewrap is recorded as an
+// encryption by the version that it moves the value to.
+var Writes = []fsm.Action{fsm.OpEncrypt, fsm.OpDataKey, fsm.OpEncryptPublic, fsm.OpEncapsulate, fsm.OpMAC}
 
 // Obstacle is a reason not to retire a version without looking at it. The API shows the values.
 type Obstacle string
@@ -47,6 +51,7 @@ func OfKind(kind *fsm.KeyKind) Obstacle {
 type Subject struct {
 	Key     fsm.KeyName
 	Version fsm.Version
+	Below   fsm.Version // if set, only the earlier versions
 	Class   string
 }
 
@@ -54,7 +59,7 @@ type Subject struct {
 func Narrowed(command fsm.Command) Subject {
 	switch c := command.(type) {
 	case fsm.ChangeKey:
-		if c.Action != fsm.ActionActivate && c.Action != fsm.ActionResume && c.Action != fsm.ActionCancelDestroy {
+		if c.Action.Deed().Has(fsm.Restricts) {
 			return Subject{Key: c.Name, Version: c.Version}
 		}
 	case fsm.UpdateKey:
@@ -65,6 +70,8 @@ func Narrowed(command fsm.Command) Subject {
 		}
 	case fsm.SetKeyClass, fsm.SetBudget, fsm.DestroyObject, fsm.RenameObject, fsm.SetTangNetworks:
 		return Subject{Key: fsm.KeyOf(c)}
+	case fsm.SignOff:
+		return Subject{Key: c.Name, Below: c.Below}
 	case fsm.UpdateClass:
 		return Subject{Class: c.Class.Name}
 	}

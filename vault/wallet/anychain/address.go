@@ -3,6 +3,7 @@ package anychain
 import (
 	"bytes"
 	"encoding/hex"
+	"iter"
 	"slices"
 	"strings"
 
@@ -39,15 +40,24 @@ func IsAddress(text string) bool {
 
 // Among returns IsAddress for the entries of one file. OFAC lists 32 bytes in hex, the form of a payment id, among Monero's addresses.
 // That form has no checksum, so it passes only in a file that has a Monero address.
-func Among(entries []string) func(text string) bool {
+func Among(entries iter.Seq[string]) func(text string) bool {
 	const paymentIDSize = 32
-	if !slices.ContainsFunc(entries, func(text string) bool { return isBase58(text) && isMonero(text) }) {
+	if !hasMonero(entries) {
 		return IsAddress
 	}
 	return func(text string) bool {
 		id, err := hex.DecodeString(text)
 		return (err == nil && len(id) == paymentIDSize) || IsAddress(text)
 	}
+}
+
+func hasMonero(entries iter.Seq[string]) bool {
+	for text := range entries {
+		if isBase58(text) && isMonero(text) {
+			return true
+		}
+	}
+	return false
 }
 
 func isBase58(text string) bool { return strings.Trim(text, base58Digits) == "" }

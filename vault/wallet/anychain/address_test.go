@@ -2,6 +2,7 @@ package anychain_test
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -57,7 +58,7 @@ func TestTextsWithoutAChecksum(t *testing.T) {
 func TestAPaymentIDPassesOnlyAmongMoneroAddresses(t *testing.T) {
 	id := strings.Repeat("ab", 32)
 	for name, text := range checksummed {
-		passes := anychain.Among([]string{id, text})
+		passes := anychain.Among(slices.Values([]string{id, text}))
 		if passes(id) != (name == "Monero") || passes(id[2:]) || !passes(text) {
 			t.Errorf("beside %s, the id passes: %t, a shorter one: %t, the address: %t", name, passes(id), passes(id[2:]), passes(text))
 		}

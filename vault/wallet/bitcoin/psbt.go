@@ -109,7 +109,7 @@ func binaryPSBT(file []byte) ([]byte, error) {
 	if bytes.HasPrefix(file, []byte(magic)) {
 		return bytes.Clone(file), nil
 	}
-	text := string(bytes.Join(bytes.Fields(textfile.Unmarked(file)), nil))
+	text := string(textfile.WithoutSpace(textfile.Unmarked(file)))
 	for _, decode := range []func(string) ([]byte, error){base64.StdEncoding.DecodeString, hex.DecodeString} {
 		if raw, err := decode(text); err == nil && bytes.HasPrefix(raw, []byte(magic)) {
 			return raw, nil

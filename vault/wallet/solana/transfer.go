@@ -39,7 +39,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	}
 	t := fsm.Transfer{Kind: fsm.KindTransfer, From: a.address.String(), Memo: string(e.memo)}
 	for _, reference := range e.references { // like a memo, it can decide who is credited, so an approval covers it
-		t.Details = append(t.Details, "reference "+reference.String())
+		t.Details = append(t.Details, fsm.ReferenceDetail+reference.String())
 	}
 	if t.Payments, err = e.payments(r); err != nil {
 		return d, err

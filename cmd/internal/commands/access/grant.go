@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
@@ -219,43 +218,28 @@ conclave who-can shows all three sources.`
 		all.Items = slices.DeleteFunc(all.Items, func(g *vaultpb.Grant) bool {
 			return orphaned && g.GetOrphaned() == "" || overdue && g.GetReviewBy().AsTime().After(time.Now()) || inReview && !g.GetInReview()
 		})
-		if unused != nil {
-			since := time.Now().Add(-unused.AsDuration())
-			uses, err := impact.Replay(cmd.Context(), e, c, &vaultpb.ReplayUsesRequest{Since: timestamppb.New(since)})
-			if err != nil {
-				return err
-			}
-			all.Items = slices.DeleteFunc(all.Items, func(g *vaultpb.Grant) bool {
-				_, used := slices.BinarySearch(uses.GetUsedGrants(), g.GetId())
-				return used || g.GetDeny() || g.GetMadeAt().AsTime().After(since) || !givesUses(g)
-			})
-		}
 		table := grantTable
 		if orphaned {
 			table.Brief = append(slices.Clone(ruleColumns), cli.At("orphaned"))
 		}
+		if unused != nil {
+			return showUnused(cmd.Context(), e, c, all, time.Now().Add(-unused.AsDuration()), table)
+		}
 		listed := cli.Message(all.ProtoReflect())
-		if unused == nil && !overdue && !inReview {
+		if inReview {
+			sayStandingOrders(cmd.Context(), e, c, q.GetPath())
+		}
+		if !overdue && !inReview {
 			listed = withLabels(cmd.Context(), e, c, q, listed, orphaned)
 		}
 		return e.ShowItems(listed, table)
 	})
 	c.Flags().Var(cli.Period{Into: &unused}, "unused",
-		"only grants for key use that are older than this period, such as 90d, and that the usage logs show as unused during it")
+		"only grants for key use that are older than this period, such as 90d, and that are known to be unused during it")
 	c.Flags().BoolVar(&orphaned, "orphaned", false, "only rules that match no identity or no key, or whose owner has left")
 	c.Flags().BoolVar(&overdue, "overdue", false, "only rules whose review date has passed")
 	c.Flags().BoolVar(&inReview, "in-review", false, "only rules that await a decision in a review")
 	return c
-}
-
-// givesUses reports whether a grant gives something that the usage logs would show.
-func givesUses(g *vaultpb.Grant) bool {
-	for d := range fsm.Deeds() {
-		if d.Has(fsm.Counted) && (&fsm.Rule{Actions: g.GetActions()}).Names(d) {
-			return true
-		}
-	}
-	return false
 }
 
 func grantsRemove(e *cli.Env) *cobra.Command {
@@ -451,6 +435,7 @@ func reviewCommand(e *cli.Env) *cobra.Command {
 			if err := reviewLabels(cmd.Context(), e, c, req, convert); err != nil {
 				return err
 			}
+			sayStandingOrders(cmd.Context(), e, c, req.GetPath())
 			return e.Show(c.StartReview(cmd.Context(), req))
 		}),
 	}

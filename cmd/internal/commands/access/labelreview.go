@@ -104,12 +104,14 @@ func whyLabelStays(k *vaultpb.Key, hasKeysBelow bool) string {
 }
 
 // onlyOrphaned keeps the names in labels by which nobody can call. It asks about each name once, at one of its keys.
-func onlyOrphaned(ctx context.Context, c *client.Client, found []*vaultpb.Grant) (orphaned []*vaultpb.Grant, err error) {
+func onlyOrphaned(ctx context.Context, e *cli.Env, c *client.Client, found []*vaultpb.Grant) (orphaned []*vaultpb.Grant, err error) {
 	causes := map[string]string{}
+	unchecked := 0
 	for _, g := range found {
 		if _, known := causes[g.GetWho()]; !known {
 			orphans, err := impact.Orphans(ctx, c, g.GetPath())
 			if kind.Of(err) == kind.Denied { // the caller sees the key, and does not oversee it
+				unchecked++
 				continue
 			} else if err != nil {
 				return orphaned, err
@@ -119,6 +121,10 @@ func onlyOrphaned(ctx context.Context, c *client.Client, found []*vaultpb.Grant)
 		if g.Orphaned = causes[g.GetWho()]; g.GetOrphaned() != "" {
 			orphaned = append(orphaned, g)
 		}
+	}
+	if unchecked > 0 {
+		e.Say("note: with your permissions, the command cannot tell whether %s orphaned",
+			impact.Amount(unchecked, "name in a users label is", "names in users labels are"))
 	}
 	return orphaned, nil
 }

@@ -26,7 +26,7 @@ func withLabels(
 	found, err := labelled(ctx, c, q)
 	if orphaned {
 		var failed error
-		found, failed = onlyOrphaned(ctx, c, found)
+		found, failed = onlyOrphaned(ctx, e, c, found)
 		err = cmp.Or(err, failed)
 	}
 	if err != nil {

@@ -33,8 +33,22 @@ func logCommand(e *cli.Env) *cobra.Command {
 
 // eventTable shows an event on one line; the change of state is one column, because it reads as one thing.
 var eventTable = cli.Layout{
-	Brief: []cli.Column{cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"), {Title: "SUBJECT", Value: subject}, {Title: "CHANGE", Value: outcome}},
-	Wide:  append(cli.ColumnsOf("index", "time", "actor", "action", "subject", "version"), cli.Column{Title: "FROM→TO", Value: fromTo}, cli.At("reason"), cli.At("detail")),
+	Brief: []cli.Column{
+		cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"), {Title: "SUBJECT", Value: subject},
+		withVersion(cli.Column{Title: "CHANGE", Value: outcome}),
+	},
+	Wide: append(cli.ColumnsOf("index", "time", "actor", "action", "subject", "version"), cli.Column{Title: "FROM→TO", Value: fromTo}, cli.At("reason"), cli.At("detail")),
+}
+
+// withVersion begins a log's last column with the version that a row is about, as in "v2 active". A column of its own would leave
+// almost no room for the last one on a terminal, and would move the fields that scripts cut out.
+func withVersion(c cli.Column) cli.Column {
+	return cli.Column{Title: c.Title, Value: func(o cli.Object) any { // any: a column's value has no type
+		if version := oneVersion(o); version != nil {
+			return fmt.Sprintf("v%d %s", version, c.Value(o))
+		}
+		return c.Value(o)
+	}}
 }
 
 func fromTo(o cli.Object) any {

@@ -43,7 +43,7 @@ var useTable = cli.Layout{
 	Brief: []cli.Column{
 		cli.At("time"), cli.At("node"), {Title: "ACTION", Value: func(o cli.Object) any { return strings.TrimPrefix(cli.TextOf(o.Get("action")), "key.") }},
 		{Title: "KEY", Value: func(o cli.Object) any { return shortened(cli.TextOf(o.Get("key"))) }}, {Title: "BY", Value: cli.Who("principal")},
-		{Title: "OUTCOME", Value: useOutcome},
+		withVersion(cli.Column{Title: "OUTCOME", Value: useOutcome}),
 	},
 	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id", "count"),
 }
@@ -73,6 +73,8 @@ With -o json, this is reported under "unanswered".
 
 The list includes refused key operations, other refused requests and refused connections. With --reads, it instead shows who read
 logs, certificates and shares. Each node applies the filters to its own log.
+
+With a grant of key.usage in place of usage.list, you see only the uses and refusals of the keys on its path.
 
 One line can stand for several uses, and then gives their count: the items of a batch, or a summary of a heavy user's calls.
 

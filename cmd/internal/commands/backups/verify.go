@@ -27,7 +27,7 @@ import (
 func verifyCommand(env *cli.Env) *cobra.Command {
 	var identity custody.IdentityFlag
 	cmd := &cobra.Command{
-		Use: "verify FILE", Args: cobra.ExactArgs(1),
+		Use: "verify FILE...", Args: cobra.MinimumNArgs(1),
 		Short: "Verify a backup offline and show who can open it; exit code 9 on failure",
 		Long: `Verify that a backup is complete and has not changed since the node wrote it. The command needs only the file. It also shows
 which custodians can open the backup, and how many of them are needed.
@@ -35,6 +35,9 @@ which custodians can open the backup, and how many of them are needed.
 The files next to it that end in ".increment" and ".restrictions" are checked too, as a restore would check them. The command fails
 if one is damaged or belongs to another backup, and warns if they show that keys are missing. If FILE is -, the backup is read from
 stdin and checked alone.
+
+To choose a backup for a restore, pass several files, or directories. The command checks them all, and shows the one that reaches
+furthest with its increment, which need not be the newest. A backup that fails is left out, and the exit code is then 9.
 
 Anyone can create a valid backup of their own cluster. To check that this backup belongs to your cluster and that your share opens
 it, pass your identity file. You can also compare genesis_roster with the output of "conclave custodian show".`,
@@ -45,6 +48,9 @@ it, pass your identity file. You can also compare genesis_roster with the output
 			}
 			if who != nil {
 				defer who.Wipe()
+			}
+			if info, err := os.Stat(args[0]); len(args) > 1 || (err == nil && info.IsDir()) {
+				return verifyFurthest(cmd.Context(), env, args, who)
 			}
 			return verify(cmd.Context(), env, args[0], who)
 		},

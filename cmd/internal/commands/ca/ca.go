@@ -185,6 +185,7 @@ type newIssuer struct {
 	certificate     vaultpb.IssueAuthorityRequest
 	request, origin string
 	again, existing bool
+	autoRenew       bool
 	created         bool // by this run
 	given           func(flag string) bool
 }
@@ -194,7 +195,10 @@ func caCreate(e *cli.Env) *cobra.Command {
 	var subject func() error
 	c := ofIssuer(e, "create NAME", "Create a CA's key and certificate", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		n.key.Name, n.certificate.Key, n.given = args[0], args[0], cmd.Flags().Changed
-		if err := cmp.Or(subject(), n.check(cmd)); err != nil {
+		if n.onlyOrders() {
+			return n.order(cmd.Context(), e, c, e.Flags.RequestID)
+		}
+		if err := cmp.Or(subject(), n.inheritSubject(cmd.Context(), c), n.check(cmd)); err != nil {
 			return err
 		}
 		err := n.make(cmd.Context(), e, c)
@@ -206,7 +210,9 @@ func caCreate(e *cli.Env) *cobra.Command {
 	c.Long = "Create a CA's key and certificate. Without --parent or --request, the CA is a root. Everything is checked before " +
 		"the key is created. If the command stops later, for example because it needs approval, run it again to continue.\n\n" +
 		"To renew a CA's certificate, rotate its key (conclave key rotate NAME) and run this command again. Name constraints and usages are " +
-		"kept unless you change them with flags. Certificates issued by the old version stay valid, and can still be revoked."
+		"kept unless you change them with flags. Certificates issued by the old version stay valid, and can still be revoked.\n\n" +
+		"With --auto-renew, the cluster renews an intermediate CA in your name, for as long as you have the rights to do so. " +
+		"For an existing CA, pass only --auto-renew, and --life if it should change. To end the order, pass --auto-renew=false."
 	c.Example = "  conclave ca create pki/root --subject 'CN=Example Root'\n  conclave ca create pki/servers --parent pki/root --subject 'CN=Example Servers' --permit dns:example.com --publish http://pki.example.com"
 	subject = authorityFlags(c, &n.certificate)
 	c.Flags().StringVar(&n.key.Issues, "issues", "x509", "what the CA issues: x509, ssh or jwt")
@@ -219,6 +225,8 @@ func caCreate(e *cli.Env) *cobra.Command {
 	c.Flags().BoolVar(&n.again, "again", false, "issue a new certificate, with the same subject, for a key version that already has one")
 	c.Flags().BoolVar(&n.existing, "existing", false,
 		"use the existing key of this name, even if it was imported, or neither you nor an administrator created it")
+	c.Flags().BoolVar(&n.autoRenew, "auto-renew", false,
+		"replace the key and certificate of this intermediate CA before they expire, with the same subject and constraints")
 	c.MarkFlagsMutuallyExclusive("parent", "request")
 	cli.Complete(c, "issues", "x509", "ssh", "jwt")
 	cli.Complete(c, "algorithm", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ed25519")
@@ -235,7 +243,7 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 		return ""
 	}
 	terms := []string{"life", "path-length", "permit", "exclude", "usage", "policy"}
-	switch ofX509 := given(append(terms, "subject", "parent", "request", "again")...); {
+	switch ofX509 := given(append(terms, "subject", "parent", "request", "again", "auto-renew")...); {
 	case n.key.GetIssues() != string(fsm.IssuesX509) && ofX509 != "":
 		return cli.BadArgument(ofX509+" is for X.509 only", "")
 	case n.key.GetIssues() != string(fsm.IssuesX509):
@@ -243,6 +251,9 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 		return cli.BadArgument("a CA needs a common name", "--subject 'CN=Example Root'")
 	case n.request != "" && given(terms...) != "":
 		return cli.BadArgument(given(terms...)+" is not part of a request: the signing CA decides it", "")
+	case n.autoRenew && n.certificate.GetName() == "":
+		return cli.BadArgument("--auto-renew needs --parent: the cluster cannot renew a root, or sign for an external CA",
+			"for an existing CA, pass only --auto-renew")
 	case n.certificate.GetName() == n.key.GetName():
 		return cli.BadArgument("a CA cannot be its own parent", "omit --parent to create a root")
 	case n.certificate.GetName() == "":
@@ -271,11 +282,16 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		return err
 	}
 	e.WarnOfBoundary(ctx, c, n.key.GetClass())
+	if had.GetVersion() == primary && !n.again && n.given("auto-renew") {
+		return kind.New(kind.AlreadyExists, name+" already has a certificate",
+			map[string]string{kind.MetaTry: "pass only --auto-renew, to keep its subject and constraints; or add --again"})
+	}
 	if n.inherit(e, had); had.GetVersion() == primary && !n.again {
 		return kind.New(kind.AlreadyExists, name+" already has a certificate",
 			map[string]string{kind.MetaTry: suggest.Command("conclave key rotate %s", name) +
 				", for a new key; or --again, for the same one"})
 	}
+	n.inheritOrder(e, had.GetAutoRenew())
 	set := &vaultpb.SetIssuerRequest{Name: name}
 	if n.origin != "" {
 		set.Url = new(issuerURL(n.origin, name))
@@ -301,8 +317,13 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		}
 		warnOfIssue(e, signed)
 		set.Chain = signed.GetCertificate() + signed.GetChain()
+		if n.autoRenew {
+			return n.installAndOrder(ctx, e, c, set)
+		}
 	}
-	return e.Show(c.SetIssuer(ctx, set))
+	reply, err := c.SetIssuer(ctx, set)
+	defer sayReplaced(e, reply.GetIssuer())
+	return e.Show(reply, err)
 }
 
 // inherit gives the next certificate the limits of the present one, but for those that flags name: whoever forgets one must not get an authority for everything.
@@ -380,6 +401,7 @@ func (n *newIssuer) checkPlan(ctx context.Context, c *client.Client) error {
 	}
 	if n.key.GetIssues() == string(fsm.IssuesX509) {
 		plan.Certificate = &n.certificate
+		plan.AutoRenew = n.autoRenew
 		for _, list := range []*[]string{&n.certificate.Permitted, &n.certificate.Excluded, &n.certificate.Usages} {
 			*list = slices.DeleteFunc(*list, func(text string) bool { return text == "" })
 		}
@@ -417,7 +439,9 @@ func caInstall(e *cli.Env) *cobra.Command {
 		if len(chain) == 0 {
 			return cli.BadArgument(file+" is empty", "")
 		}
-		return e.Show(c.SetIssuer(cmd.Context(), &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Chain: string(chain)}))
+		reply, err := c.SetIssuer(cmd.Context(), &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Chain: string(chain)})
+		defer sayReplaced(e, reply.GetIssuer())
+		return e.Show(reply, err)
 	})
 	c.Flags().StringVar(&file, "chain", "",
 		"`file` with the chain up to the root: PEM with the CA's certificate first, PKCS #7, or a PKCS #12 trust store")
@@ -498,6 +522,7 @@ func caShow(e *cli.Env) *cobra.Command {
 	) error {
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
 		defer WarnOf(e, advice.IssuerWarnings(reply.GetIssuer()))
+		defer sayReplaced(e, reply.GetIssuer())
 		return e.Show(reply, err)
 	})
 	show.Long = show.Short + ". To fetch a certificate that the CA has issued, use conclave ca get. " +

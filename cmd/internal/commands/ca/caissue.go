@@ -223,11 +223,13 @@ func caIssue(e *cli.Env) *cobra.Command {
 	})
 	c.Long = "The private key is written to PREFIX.key and never leaves this machine. If that file exists, its key is reused. The " +
 		"certificate and its chain are written to PREFIX.crt.\n\n" +
+		"The certificate has a common name only if you write one of its names as cn:NAME. OpenVPN and some other programs need one.\n\n" +
 		"With --renew, the certificate is replaced if at most a third of its validity period remains, if it lacks a name or is for another " +
 		"key, or if its CA was revoked, compromised or given a new certificate. Otherwise it is left alone, so you can run the command from " +
 		"cron. With --watch, the command keeps running and does the same. Both flags also renew the API token that the command uses. A " +
 		"revoked certificate is not renewed."
-	c.Example = "  conclave ca issue pki/servers --template web --name www.example.com --out /etc/nginx/www --watch --reload 'nginx -s reload'"
+	c.Example = "  conclave ca issue pki/servers --template web --name cn:www.example.com --out /etc/nginx/www " +
+		"--watch --reload 'nginx -s reload'"
 	orderFlags(e, c, &h.order)
 	c.Flags().StringVar(&h.prefix, "out", "", "`prefix` of the files PREFIX.key and PREFIX.crt")
 	c.Flags().StringVar(&h.algorithm, "algorithm", "ecdsa-p256", "algorithm for a new private key")
@@ -389,10 +391,17 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 		return nil, nil // the authority has another certificate now, and this one may be revoked
 	}
 	otherNames := len(h.order.GetNames()) > 0 && !maps.Equal(nameValues(h.order.GetNames()), nameValues(had.GetIssued().GetNames()))
-	if h.lacksKeyOf(leaf) || had.GetIssued().GetTemplate() != h.order.GetTemplate() || otherNames {
+	if h.lacksKeyOf(leaf) || had.GetIssued().GetTemplate() != h.order.GetTemplate() || otherNames || h.lacksCommonName(leaf) {
 		return nil, nil
 	}
 	return had, nil
+}
+
+// lacksCommonName reports whether a common name is requested and the certificate has none. nameValues cannot tell, because
+// the common name may repeat an alternative name.
+func (h *holding) lacksCommonName(leaf *x509.Certificate) bool {
+	isCommon := func(name string) bool { return strings.HasPrefix(name, "cn:") }
+	return leaf.Subject.CommonName == "" && slices.ContainsFunc(h.order.GetNames(), isCommon)
 }
 
 // nameValues is the set of names (KIND:VALUE) without their kinds, each in one spelling.

@@ -115,10 +115,17 @@ func fetchPublished(ctx context.Context, c *client.Client, name, file string) ([
 func caCRL(e *cli.Env) *cobra.Command {
 	var out string
 	var version uint32
-	var der bool
+	var der, chain bool
 	c := ofIssuer(e, "crl NAME", "Write a CA's certificate revocation list (CRL)", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
+		if chain {
+			lists, err := fetchPublished(cmd.Context(), c, args[0], "-/crls.pem")
+			if err != nil {
+				return err
+			}
+			return writePublic(e, out, lists)
+		}
 		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
 		if err != nil {
 			return err
@@ -150,17 +157,23 @@ func caCRL(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
 	c.Flags().Var(cli.VersionNumber{Into: &version}, "version", "only the CRL of this key version")
 	c.Flags().BoolVar(&der, "der", false, "write a single CRL in DER instead of PEM")
+	c.Flags().BoolVar(&chain, "chain", false,
+		"add the CRLs of the CAs above it that are published or that you may read, as nginx and openssl -crl_check_all need")
+	c.MarkFlagsMutuallyExclusive("chain", "der")
+	c.MarkFlagsMutuallyExclusive("chain", "version")
 	return c
 }
 
 func caChain(e *cli.Env) *cobra.Command {
 	var out string
-	var root bool
+	var root, roots bool
 	c := ofIssuer(e, "chain NAME", "Write a CA's certificate and its chain",
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			file := "-/chain.pem"
 			if root {
 				file = "-/root.pem"
+			} else if roots {
+				file = "-/roots.pem"
 			}
 			text, err := fetchPublished(cmd.Context(), c, args[0], file)
 			if err != nil {
@@ -170,6 +183,8 @@ func caChain(e *cli.Env) *cobra.Command {
 		})
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
 	c.Flags().BoolVar(&root, "root", false, "only the root, which is what verifiers trust")
+	c.Flags().BoolVar(&roots, "roots", false, "every root that verifiers need: both the old and the new one during a replacement")
+	c.MarkFlagsMutuallyExclusive("root", "roots")
 	return c
 }
 

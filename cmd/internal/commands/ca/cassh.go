@@ -20,7 +20,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 func caSSH(e *cli.Env) *cobra.Command {
@@ -92,7 +91,7 @@ func caSSHTrust(e *cli.Env) *cobra.Command {
 			t.keep(cmd.Context(), e, c, every.AsDuration())
 			return nil
 		}
-		changed, err := t.refresh(cmd.Context(), c)
+		changed, err := t.refresh(cmd.Context(), e, c)
 		if err != nil {
 			return err
 		}
@@ -112,24 +111,19 @@ func caSSHTrust(e *cli.Env) *cobra.Command {
 
 // keep outlasts every failure: a machine may start before the cluster does.
 func (t sshTrust) keep(ctx context.Context, e *cli.Env, c *client.Client, pause time.Duration) {
-	for {
-		changed, err := t.refresh(ctx, c)
+	cli.Every(ctx, pause, func() {
+		changed, err := t.refresh(ctx, e, c)
 		if len(changed) > 0 {
 			e.Say("%s has new files: %s", t.dir, strings.Join(changed, ", "))
 		}
 		if err != nil && ctx.Err() == nil {
 			e.Say("warning: %s may lack revocations: %v; trying again in %s", t.dir, err, pause)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-	}
+	})
 }
 
 // refresh replaces the files that have changed. The revocations come first, so no key is trusted without them.
-func (t sshTrust) refresh(ctx context.Context, c *client.Client) (changed []string, err error) {
+func (t sshTrust) refresh(ctx context.Context, e *cli.Env, c *client.Client) (changed []string, err error) {
 	files := []string{"revoked.krl", "ca.pub"}
 	if t.hosts != "" {
 		files = append(files, "known_hosts")
@@ -148,16 +142,16 @@ func (t sshTrust) refresh(ctx context.Context, c *client.Client) (changed []stri
 			body = bytes.ReplaceAll(body, []byte("@cert-authority * "), []byte("@cert-authority "+t.hosts+" "))
 		}
 		path := filepath.Join(t.dir, name)
-		if had, err := textfile.Read(path, len(body)); err == nil && bytes.Equal(had, body) {
-			continue
-		}
-		if err = os.MkdirAll(t.dir, 0o755); err == nil {
-			err = wholefile.Publish(path, body)
-		}
-		if err != nil {
+		if err := os.MkdirAll(t.dir, 0o755); err != nil {
 			return changed, cli.NotWritten(path, err)
 		}
-		changed = append(changed, name)
+		replaced, err := e.Republish(path, body)
+		if err != nil {
+			return changed, err
+		}
+		if replaced {
+			changed = append(changed, name)
+		}
 	}
 	return changed, nil
 }

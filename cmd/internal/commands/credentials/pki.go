@@ -58,18 +58,6 @@ var certificateTable = cli.Layout{
 	Wide:  slices.Concat(cli.ColumnsOf("serial", "role", "name", "not_before", "not_after", "revoked", "reason"), []cli.Column{{Title: "ISSUED BY", Value: cli.Who("issued_by")}}, cli.ColumnsOf("issued_with", "key_sha256")),
 }
 
-func pkiList(e *cli.Env) *cobra.Command {
-	var pages cli.Paging
-	c := &cobra.Command{
-		Use: "list", Short: "List the issued certificates (for tokens, see conclave token list)", Args: cobra.NoArgs,
-		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			return cli.PrintList(cmd, e, &pages, c.ListCertificates, &vaultpb.ListCertificatesRequest{}, certificateTable)
-		}),
-	}
-	pages.Flags(c)
-	return c
-}
-
 func pkiRevoke(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RevokeCertificateRequest{}
 	var serial string
@@ -204,7 +192,8 @@ func pkiIssue(e *cli.Env) *cobra.Command {
 func pkiRequest(e *cli.Env) *cobra.Command {
 	var name, out string
 	c := &cobra.Command{
-		Use: "request", Short: "Create a key and a certificate request, so that custodians can appoint you administrator", Args: cobra.NoArgs,
+		Use: "request", Short: "Create a key and a certificate request, so that custodians can appoint you administrator or approver",
+		Args: cobra.NoArgs,
 		Long: `Generate a private key, which stays on this machine, and a certificate request for the custodians (conclave ceremony
 appoint). Send them the request, and read them the key's SHA-256 fingerprint over a separate channel. They return NAME.crt. Put it
 next to NAME.key.`,

@@ -50,12 +50,15 @@ it is due, and without the CA's signature, which the first run after the unseal 
 The old certificate stays valid until it expires, so programs that have loaded it keep working. --revoke-old revokes it immediately.
 A token that is bound to the old key does not work with the new one.
 
+The replaced files are kept next to the new ones, with names that end in ".previous", because a cluster that is restored from an
+earlier backup knows only the old certificate. --revoke-old and --revoke-others leave no such files.
+
 Anyone who has a copy of your key may also have renewed your certificate. --revoke-others revokes every certificate of your role and
 name except the new one, and the tokens that are bound to their keys. If you are an administrator, it revokes all your tokens.
 
-To renew from cron:
+To renew from cron (conclave help renewal has a systemd timer):
 
-  conclave client-cert renew --if-within 30d`,
+  conclave client-cert renew --if-within 45d`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return renew(e, cmd, r) },
 	}
 	c.Flags().StringVar(&r.out, "out", "",
@@ -160,6 +163,11 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 	}
 	if r.out == "" {
 		files = present
+		if !r.revokeOld && !r.alone {
+			if err := present.keepPrevious(); err != nil { // an expired certificate would be worse
+				e.Say("warning: the previous certificate could not be kept: %v", err)
+			}
+		}
 		if err := present.install(); err != nil {
 			return err
 		}
@@ -172,6 +180,9 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		}
 		if err := revoke(cmd, cfg, pair, ended); err != nil {
 			return fmt.Errorf("the new certificate is installed, but the old one is not revoked: %w", err)
+		}
+		if err := present.removePrevious(); err != nil {
+			e.Say("warning: the files of an earlier certificate could not be removed: %v", err)
 		}
 	}
 	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}}

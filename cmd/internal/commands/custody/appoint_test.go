@@ -54,7 +54,8 @@ func TestCustodiansSignWhomTheyMean(t *testing.T) {
 	if err := appoint(dora, "alice"); !errors.Is(err, custodian.ErrCeremony) {
 		t.Errorf("not confirmed: %v", err)
 	}
-	if err := appoint(dora, "alice", "--fingerprint", strings.Repeat("ab", 32)); !errors.Is(err, custodian.ErrShown) {
+	if err := appoint(dora, "alice", "--fingerprint", strings.Repeat("ab", 32)); !errors.Is(err, custodian.ErrShown) ||
+		strings.Contains(err.Error(), "node's") {
 		t.Errorf("another key than was read out: %v", err)
 	}
 	if err := appoint(dora, "alice", "--out", t.TempDir()); err == nil || !strings.Contains(err.Error(), "it is a directory") {

@@ -152,7 +152,8 @@ func afterGenesis(c fsm.Ceremony, files []string) string {
 			custodian.TimeLeft(c, time.Now()))
 	}
 	return fmt.Sprintf("The ceremony is open %s. Now tell %s to run:\n\n  conclave ceremony generate --identity FILE\n\n"+
-		"They read these words to each other. On each node's machine, \"conclave health --config FILE\" shows them, too:%s\n",
+		"They read these words to each other. On each node's machine, \"conclave health --config FILE\" shows them, too:%s\n"+
+		"Once they have unsealed the cluster, see what it still needs with: conclave doctor --production\n",
 		custodian.TimeLeft(c, time.Now()), custodian.CustodianNames(r), custodian.WordsOf(r))
 }
 

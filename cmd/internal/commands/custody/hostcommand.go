@@ -81,6 +81,7 @@ func keepHosted(env *cli.Env, done custodian.Hosted) error {
 	roster := custodian.CeremonyOf(done.Ceremony).Roster
 	return env.PrintText(newCeremonyView(done.Ceremony), fmt.Sprintf("\nThe cluster is unsealed. Any %d of %s can unseal it again.\n\n"+
 		"You no longer trust the temporary CA. Give clients this file and these addresses:\n\n  %s\n  %s\n\n"+
-		"You can delete the invitations and cards. Next:\n\n  conclave key create NAME --algorithm ecdsa-p256\n",
+		"You can delete the invitations and cards. Next:\n\n  conclave key create NAME --algorithm ecdsa-p256\n\n"+
+		"To see what the cluster still needs for production:\n\n  conclave doctor --production\n",
 		roster.Threshold, custodian.CustodianNames(roster), caFile, strings.Join(done.Addresses, ",")))
 }

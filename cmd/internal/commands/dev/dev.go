@@ -40,6 +40,7 @@ func Command() *cobra.Command {
 			"\"conclave dev: ready\" on stdout when every node can use keys.\n" +
 			"Then load DIR/env.sh (administrator) or DIR/user.env.sh (user demo).\n" +
 			"Whenever it restarts a node, it submits the demo shares again, even after \"conclave seal\".\n" +
+			"After a long pause, it renews the demo certificates and confirms the clock, so whatever is due by then happens.\n" +
 			"A cluster that an older release created is upgraded, and that release can then no longer start it.\n" +
 			"All secrets are stored unencrypted in DIR/dev-secrets, so never use this cluster for real keys.",
 		Args: cobra.NoArgs,
@@ -242,9 +243,15 @@ func (d *dev) addresses() []string {
 	return all
 }
 
-func (d *dev) client(name string, addrs ...string) (*client.Client, error) {
+func (d *dev) clientConfig(name string, addrs ...string) (client.Config, error) {
 	cfg := client.Config{Addresses: addrs}
-	if err := cfg.LoadFiles(d.secret("ca.crt"), d.secret(name+".crt"), d.secret(name+".key")); err != nil {
+	err := cfg.LoadFiles(d.secret("ca.crt"), d.secret(name+".crt"), d.secret(name+".key"))
+	return cfg, err
+}
+
+func (d *dev) client(name string, addrs ...string) (*client.Client, error) {
+	cfg, err := d.clientConfig(name, addrs...)
+	if err != nil {
 		return nil, err
 	}
 	return client.New(cfg)

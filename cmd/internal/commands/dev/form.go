@@ -96,7 +96,7 @@ func (f *forming) configure(context.Context) error {
 }
 
 // found founds the cluster at the first start, and starts every node that is a member already.
-func (f *forming) found(context.Context) error {
+func (f *forming) found(ctx context.Context) error {
 	first := f.places[0]
 	if !exists(f.membership(first.ID)) {
 		cfg, err := config.Load(f.config(first.ID))
@@ -117,9 +117,7 @@ func (f *forming) found(context.Context) error {
 			f.start(p)
 		}
 	}
-	var err error
-	f.admin, err = f.client(adminName, f.addresses()...)
-	return err
+	return f.connectAdmin(ctx)
 }
 
 // clientLife of the demonstration's certificates.
@@ -258,7 +256,15 @@ func (f *forming) abandon(ctx context.Context, api vaultpb.CeremoniesClient) err
 
 func (d *dev) tell(text string) { d.say("      %s", text) }
 
-func (f *forming) unseal(ctx context.Context) error { return f.unsealAll(ctx, f.admin, false) }
+func (f *forming) unseal(ctx context.Context) error {
+	if err := f.unsealAll(ctx, f.admin, false); err != nil {
+		return err
+	}
+	if err := f.confirmClock(ctx); err != nil { // keys can be used all the same
+		f.say("the clock was not confirmed: %v; try again with: conclave clock confirm", err)
+	}
+	return nil
+}
 
 // unsealAll gives two shares, until every node is unsealed. It waits for nodes that do not answer: they are about to start. With
 // again it is for nodes that came back to a cluster in service: one that is sealed as a whole, by order, stays so.
@@ -315,7 +321,14 @@ func (f *forming) certificates(ctx context.Context) error {
 	if err := until(ctx, f.authority); err != nil {
 		return err
 	}
-	return f.user(ctx)
+	if err := f.user(ctx); err != nil {
+		return err
+	}
+	// If you have made certificates need approval, the cluster must still start, or nobody could approve.
+	if err := errors.Join(f.renew(ctx, fsm.RoleAdministrator, adminName), f.renew(ctx, fsm.RoleUser, userName)); err != nil {
+		f.say("warning: %v; see: conclave help long-outage", err)
+	}
+	return nil
 }
 
 func (f *forming) authority(ctx context.Context) error {
@@ -326,7 +339,7 @@ func (f *forming) authority(ctx context.Context) error {
 	if a.GetKey() == "" {
 		return errors.New("the cluster has no CA of its own yet")
 	}
-	return wholefile.Replace(f.secret("ca.crt"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.GetCertificate()}))
+	return f.writeCertificate("ca", a.GetCertificate())
 }
 
 // user issues the certificate of the demo user, unless its files are complete.
@@ -345,7 +358,7 @@ func (f *forming) user(ctx context.Context) error {
 	defer clear(der)
 	return errors.Join(
 		wholefile.Replace(f.secret(userName+".key"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
-		wholefile.Replace(f.secret(userName+".crt"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Certificate[0]})))
+		f.writeCertificate(userName, cert.Certificate[0]))
 }
 
 // issue has the cluster sign a certificate for a fresh key.
@@ -386,7 +399,14 @@ func (f *forming) proveAll(ctx context.Context) error {
 // prove asks one node for a signature with the user's certificate. If somebody retired the probe key, that it is refused for this
 // reason proves that the node serves just as well.
 func (f *forming) prove(ctx context.Context, p place) error {
-	c, err := f.client(userName, p.API)
+	cfg, err := f.clientConfig(userName, p.API)
+	if err == nil && expiresWhileForming(cfg.Certificate) { // its renewal was refused
+		cfg, err = f.clientConfig(adminName, p.API)
+	}
+	if err != nil {
+		return err
+	}
+	c, err := client.New(cfg)
 	if err != nil {
 		return err
 	}

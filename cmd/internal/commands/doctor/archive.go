@@ -5,7 +5,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"os/exec"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -26,12 +26,17 @@ func (c *checkup) archive() Result {
 	every := cmp.Or(a.Every, config.DefaultArchiveEvery)
 	if a.Directory == "" {
 		for _, program := range []string{a.Write[0], a.Read[0]} {
-			if _, err := exec.LookPath(program); err != nil {
+			if err := findProgram(program); err != nil {
 				return fail(name, err.Error(), "install it, or use its full path in archive.write and archive.read")
 			}
 		}
 		return good(name, "every %s, to %s", every, a.Write[0])
 	}
+	return unlessHung(name, a.Directory, func() Result { return c.archiveDirectory(name, every) })
+}
+
+func (c *checkup) archiveDirectory(name string, every time.Duration) Result {
+	a := c.cfg.Archive
 	if err := accessDir(a.Directory, unix.R_OK|unix.W_OK); err != nil {
 		return fail(name, fmt.Sprintf("%s: %v", a.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")

@@ -4,7 +4,6 @@ package doctor
 
 import (
 	"fmt"
-	"os/exec"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,11 +23,17 @@ func (c *checkup) backups() Result {
 			"configure backup on one or two nodes, or run conclave backup save regularly; with client credentials, doctor asks the other nodes")
 	}
 	if b.Directory == "" {
-		if _, err := exec.LookPath(b.Command[0]); err != nil {
+		if err := findProgram(b.Command[0]); err != nil {
 			return fail(name, err.Error(), "install it, or use its full path in backup.command")
 		}
 		return good(name, "every %s, to %s", b.Every, b.Command[0])
 	}
+	return unlessHung(name, b.Directory, c.backupDirectory)
+}
+
+func (c *checkup) backupDirectory() Result {
+	const name = backupsName
+	b := c.cfg.Backup
 	if err := accessDir(b.Directory, unix.W_OK); err != nil {
 		return fail(name, fmt.Sprintf("%s: %v", b.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-// checklist has the items of the security model's checklist that no single node can judge.
+// checklist has the checks of key protection that no single node can judge.
 func checklist(s *vaultpb.StatusReply) []Result {
 	holders := slices.DeleteFunc(slices.Clone(s.GetNodes()), witness)
 	return []Result{weakestNode(holders), sealModes(holders), masterKey(s), deviceBoundary(holders)}

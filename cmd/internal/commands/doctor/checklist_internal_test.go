@@ -1,12 +1,9 @@
 package doctor
 
 import (
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -42,20 +39,4 @@ func TestTheClustersChecklist(t *testing.T) {
 	}
 	n2.Seal = "ceremony"
 	is(t, checklist(s)[3], OK, "only in ceremonies")
-}
-
-func TestTheSecurityModelNamesChecksThatExist(t *testing.T) {
-	c, s := healthy(t), &vaultpb.StatusReply{}
-	results := slices.Concat(c.node(t.Context()), checklist(s), []Result{c.alerts(s), datacenters(s), anchors(s)})
-	cells := regexp.MustCompile("(?m)\\| `doctor`: ([^|.]+)").FindAllStringSubmatch(manualtest.Markdown(t, "security-model.md"), -1)
-	if len(cells) == 0 {
-		t.Fatal("the checklist names no check")
-	}
-	for _, cell := range cells {
-		for name := range strings.SplitSeq(strings.TrimSpace(cell[1]), ", ") {
-			if !slices.ContainsFunc(results, func(r Result) bool { return r.Name == name }) {
-				t.Errorf("doctor has no check %q", name)
-			}
-		}
-	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
@@ -19,7 +20,8 @@ import (
 // Command is `conclave doctor`.
 func Command(env *cli.Env) *cobra.Command {
 	var file string
-	var strict bool
+	var strict, production bool
+	var accepted []string
 	cmd := &cobra.Command{
 		Use:   "doctor [--config node.yaml]",
 		Short: "Check this machine and suggest fixes",
@@ -29,9 +31,17 @@ func Command(env *cli.Env) *cobra.Command {
 			"using the credentials in the environment. Without a configuration, only the credentials and the cluster are " +
 			"checked.\n\nThe command changes nothing and shows no secrets. You can run it while the server is running or before its first " +
 			"start. Run it as the server's user.\n\nThe exit code is 1 if a check fails or, with --strict, gives a warning. Otherwise it is 0." +
-			"\n\n" + cli.StatusCommands,
+			"\n\n" + productionHelp + "\n\n" + cli.StatusCommands,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case production && (file != "" || strict):
+				return cli.BadArgument("--production checks the whole cluster, and takes neither --config nor --strict", "")
+			case production:
+				return runProduction(cmd, env, accepted)
+			case len(accepted) > 0:
+				return cli.BadArgument("--accept needs --production", "")
+			}
 			if file == "" {
 				file = env.Getenv("CONCLAVE_CONFIG")
 			}
@@ -51,6 +61,8 @@ func Command(env *cli.Env) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&file, "config", "", "the node's configuration file (CONCLAVE_CONFIG)")
 	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as failures")
+	cmd.Flags().BoolVar(&production, "production", false, "list what the whole cluster still needs for production")
+	listflag.Var(cmd.Flags(), &accepted, "accept", "with --production: `names` of the requirements whose risk you accept")
 	return cmd
 }
 

@@ -8,4 +8,7 @@
 //
 // A check is a function of a checkup and never an error: what could not be looked at is a Result too. What the kernel is asked goes
 // through host, so that tests can answer for a kernel that they cannot make.
+//
+// With --production it judges a whole cluster instead: deployment.go reads the facts, requirements.go judges them, and production.go
+// reports. Each server contributes the checks of its own host, through [SelfCheck].
 package doctor

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
@@ -22,13 +23,13 @@ func (c *checkup) namedFiles(ctx context.Context) (all []Result) {
 	}
 	if file := c.cfg.Traces.CAFile; file != "" {
 		result := good("traces", "%s has a CA certificate", file)
-		if _, err := feed.TLS("", file, "", ""); err != nil {
+		if _, err := feed.TLS(ctx, "", file, "", ""); err != nil {
 			result = fail("traces", err.Error(), "correct traces.ca_file: the node does not start without it")
 		}
 		all = append(all, result)
 	}
 	for _, s := range c.cfg.Syslog {
-		_, err := feed.TLS(s.ServerName, s.CA, s.Cert, s.Key)
+		_, err := feed.TLS(ctx, s.ServerName, s.CA, s.Cert, s.Key)
 		all = append(all, receiver(s.Name, err))
 	}
 	for _, w := range c.cfg.Webhooks {
@@ -37,11 +38,16 @@ func (c *checkup) namedFiles(ctx context.Context) (all []Result) {
 		sink.Close()
 	}
 	for _, f := range c.cfg.Files {
-		err := accessDir(f.Directory, unix.W_OK)
+		checked, err := stall.Read(ctx, f.Directory, func(dir string) (Result, error) {
+			if err := accessDir(dir, unix.W_OK); err != nil {
+				return Result{}, fmt.Errorf("%s: %w", dir, err)
+			}
+			return receiver(f.Name, nil), nil
+		})
 		if err != nil {
-			err = fmt.Errorf("%s: %w", f.Directory, err)
+			checked = receiver(f.Name, err)
 		}
-		all = append(all, receiver(f.Name, err))
+		all = append(all, checked)
 	}
 	return all
 }

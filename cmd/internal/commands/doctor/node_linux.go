@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 )
@@ -17,8 +18,10 @@ func (c *checkup) node(ctx context.Context) []Result {
 	} else {
 		c.member = &m
 	}
+	c.findHungPaths(ctx)
 	results := []Result{c.dataDir()}
 	results = append(results, c.disk()...)
+	results = append(results, c.cpu(time.Sleep))
 	results = append(results, c.clocks()...)
 	for _, p := range c.ports() {
 		if results = append(results, c.checkPort(ctx, p)); p.name != "kmip" {

@@ -20,3 +20,5 @@ func (*checkup) node(context.Context) []Result {
 }
 
 func (*checkup) backups() Result { return absent(backupsName, "a node needs Linux") }
+
+func (*checkup) self() []Result { return nil }

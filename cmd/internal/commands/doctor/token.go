@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -51,6 +52,8 @@ func checkHSM(ctx context.Context, cfg config.Config) Result {
 	}
 	t, err := token.Look(cfg, false)
 	switch {
+	case errors.Is(err, stall.ErrHung):
+		return fail(hsmName, err.Error(), hungAdvice)
 	case errors.Is(err, token.ErrInterrupted):
 		return absent(hsmName, "%v", err)
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
@@ -88,6 +91,8 @@ func checkDevice(cfg config.Config) Result {
 	device := cfg.HSM.PKCS11.Module
 	t, err := token.Look(cfg, false)
 	switch {
+	case errors.Is(err, stall.ErrHung):
+		return fail(hsmName, err.Error(), hungAdvice)
 	case errors.Is(err, token.ErrInterrupted):
 		return absent(hsmName, "%v", err)
 	case errors.Is(err, fs.ErrNotExist):
@@ -182,6 +187,10 @@ func (c *checkup) pin() Result {
 	case source.Prompt:
 		return absent(name, "not checked: a person types it at startup")
 	}
+	return unlessHung(name, source.File, func() Result { return c.readPIN(name, source) })
+}
+
+func (c *checkup) readPIN(name string, source config.PIN) Result {
 	path := source.File
 	pin, err := source.Read()
 	defer clear(pin)
@@ -197,6 +206,8 @@ func (c *checkup) pin() Result {
 
 func pinAdvice(path string, err error) string {
 	switch {
+	case errors.Is(err, stall.ErrHung):
+		return hungAdvice
 	case config.IsCredential(path):
 		return "check LoadCredentialEncrypted= in the unit that runs this command"
 	case errors.Is(err, os.ErrNotExist):
@@ -258,6 +269,10 @@ func (c *checkup) joinToken() Result {
 	case path == "":
 		return absent(name, "this node is configured to initialise a cluster: conclave init --config FILE --out DIR")
 	}
+	return unlessHung(name, path, func() Result { return c.readJoinToken(name, path) })
+}
+
+func (c *checkup) readJoinToken(name, path string) Result {
 	const advice = "create a new one on a node of the cluster: conclave node token "
 	text, err := wholefile.ReadPrivate(path, maxTokenFile)
 	defer clear(text)

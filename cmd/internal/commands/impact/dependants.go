@@ -15,9 +15,23 @@ import (
 )
 
 // Say prints an answer about dependants on stderr.
-func Say(e *cli.Env, answer advice.Dependants) {
-	for _, line := range answer.Lines() {
-		e.Say("%s", line)
+func Say(e *cli.Env, answer advice.Dependants) { SayFindings(e, answer.Findings()...) }
+
+// SayFindings prints findings on stderr.
+func SayFindings(e *cli.Env, all ...advice.Finding) {
+	for _, f := range all {
+		for _, line := range f.Lines() {
+			e.Say("%s", line)
+		}
+	}
+}
+
+// WarnOfCallers prints a line for each caller that who names. It is silent if there is none.
+func WarnOfCallers(
+	e *cli.Env, heading string, versions []*vaultpb.VersionDependants, who func(*vaultpb.VersionDependants) []string,
+) {
+	if lines := advice.ByCaller(versions, who); len(lines) > 0 {
+		SayFindings(e, advice.Finding{Text: heading, Details: lines, Warns: true})
 	}
 }
 
@@ -46,7 +60,9 @@ func ofKey(ctx context.Context, c *client.Client, name string, version uint32) a
 
 // WarnOfClass says what depends on the keys of a class, if one of the raised controls can stop a caller.
 func WarnOfClass(ctx context.Context, e *cli.Env, c *client.Client, class string, raised []string) {
-	harmless := []string{"min_destroy_wait", "protect_in_use", "rotate_every", "rotate_uses"}
+	harmless := []string{
+		"auto_destroy", "data_lifetime", "publish_before", "min_destroy_wait", "protect_in_use", "rotate_every", "rotate_uses",
+	}
 	if slices.ContainsFunc(raised, func(control string) bool { return !slices.Contains(harmless, control) }) {
 		Warn(e, advice.AskDependants(ctx, c, &vaultpb.ListDependantsRequest{Classes: []string{class}}, advice.ManyPatience))
 	}

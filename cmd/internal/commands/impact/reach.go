@@ -156,6 +156,7 @@ func (r Reach) Ended(ctx context.Context, index uint64) {
 	if !r.known(err) {
 		return
 	}
+	expired := 0
 	people, n := map[fsm.Who]bool{}, 0
 	for _, c := range all {
 		if c.revoked && c.revokedAt == 0 {
@@ -164,7 +165,13 @@ func (r Reach) Ended(ctx context.Context, index uint64) {
 		}
 		if c.revoked && c.revokedAt == index && !c.expired {
 			n, people[c.who] = n+1, true
+		} else if c.revoked && c.revokedAt == index {
+			expired++
 		}
+	}
+	if n == 0 && expired > 0 { // that is how their alert is cleared
+		r.Env.Say("reached no valid credential, and %s", Amount(expired, "expired one", "expired ones"))
+		return
 	}
 	if n == 0 {
 		r.Env.Say("warning: NOTHING REACHED: no certificate, token or session that the cluster records was still valid")

@@ -57,15 +57,23 @@ func (t Trial) Show(ctx context.Context, e *cli.Env, c *client.Client, req *vaul
 	if err != nil {
 		return err
 	}
-	reply.UsedGrants = nil
-	e.Say("nothing was changed; it would have refused %d uses since %s", countOf(reply), plain.Stamp(req.GetSince().AsTime()))
+	e.Say("nothing was changed; it would have refused %d uses since %s", countOf(reply), countedSince(req, reply))
+	if slices.ContainsFunc(reply.GetGaps(), func(g *vaultpb.RecordGap) bool { return !g.GetBrief() }) {
+		e.Say("the record has gaps, so it may have refused more")
+	}
 	for _, rule := range reply.GetNeeds() {
 		e.Say("it needs approval by %s", fsm.Approval{Quorum: rule.GetQuorum(), Groups: rule.GetGroups(), Passkeys: rule.GetPasskeys()}.Quota())
 	}
 	if len(reply.GetItems()) == 0 && !e.Structured() {
 		return nil
 	}
-	return e.ShowItems(cli.Message(reply.ProtoReflect()).Without("used_grants", "next_page_token", "version", "counted_since"), refusedTable)
+	shown := cli.Message(reply.ProtoReflect()).Without("used_grants", "unknown_grants", "from_summary", "next_page_token", "version")
+	return e.ShowItems(shown, refusedTable)
+}
+
+// countedSince is when the counts begin. A summary counts by periods, so that can be before the time that was asked for.
+func countedSince(req *vaultpb.ReplayUsesRequest, reply *vaultpb.ReplayUsesReply) string {
+	return plain.Stamp(cmp.Or(reply.GetCountedSince(), req.GetSince()).AsTime())
 }
 
 func countOf(uses *vaultpb.ReplayUsesReply) (n uint64) {
@@ -81,14 +89,14 @@ func Replay(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.Repl
 	all, err := incident.New(c, told).Uses(ctx, req, func() {
 		if time.Since(told) > 5*time.Second {
 			told = time.Now()
-			e.Say("still reading the usage logs; a later --since is faster")
+			e.Say("still reading who used the keys; a later --since is faster")
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range all.GetUnanswered() {
-		e.Say("warning: uses of node %s are missing: %s", m.GetNode(), m.GetError())
+	for _, g := range all.GetGaps() {
+		e.Say("warning: uses of %s are missing: %s", incident.NodeOf(g), g.GetReason())
 	}
 	return all, nil
 }
@@ -101,11 +109,11 @@ func SayUsers(ctx context.Context, e *cli.Env, c *client.Client, t Trial, patien
 	uses, err := t.Uses(ctx, e, c, req)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		e.Say("the usage logs take too long to read now; conclave usage list shows who would be affected")
+		e.Say("the recorded uses take too long to read now; conclave usage list shows who would be affected")
 	case err != nil && kind.Of(err) != kind.Conflict:
 		e.Say("cannot determine who would be affected: %s", cli.OneLine(err.Error()))
 	case len(uses.GetItems()) > 0:
-		e.Say("%d uses since %s %s:", countOf(uses), plain.Stamp(req.GetSince().AsTime()), what)
+		e.Say("%d uses since %s %s:", countOf(uses), countedSince(req, uses), what)
 		rows, _ := cli.RowsOf(cli.Message(uses.ProtoReflect()).Get("items"))
 		for line := range strings.Lines(e.Look().TableOf(sumColumns).Add(rows[:min(shown, len(rows))])) {
 			e.Say("  %s", strings.TrimRight(line, " \n"))

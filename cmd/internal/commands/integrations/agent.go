@@ -33,7 +33,7 @@ cannot create, renew or revoke credentials. The agent runs in the foreground.
 
 For programs that cannot use a socket, --listen serves a loopback port. Each request there must carry the token from
 --listen-token-file, as Authorization: Bearer or as X-Vault-Token. See conclave help programs.`,
-		Example: "  conclave agent --token-file shop.token --socket /run/shop/conclave.sock",
+		Example: "  conclave agent --cert shop.crt --key shop.key --socket /run/shop/conclave.sock",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			brief, cancel := context.WithTimeout(cmd.Context(), 3*time.Second) // without a quorum it may still have to decrypt
 			_, err := c.ListClasses(brief, &vaultpb.ListClassesRequest{})      // which everybody may

@@ -68,10 +68,14 @@ func destroyedByOfficer(k *vaultpb.Key) bool {
 
 func kmipList(e *cli.Env) *cobra.Command {
 	var destroyed, duplicates bool
+	var number string
 	c := &cobra.Command{
 		Use: "list [FOLDER]", Short: "List KMIP objects with the names and states that their clients see", Args: cobra.MaximumNArgs(1),
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if cmd.Flags().Changed("versions-of") {
+				return listVersions(cmd.Context(), e, c, args, number)
+			}
 			q := &vaultpb.ListKeysRequest{PageSize: cli.MaxPage, Algorithms: []string{fsm.ObjectAlgorithm}, Kinds: []string{"kmip-object"}}
 			if len(args) > 0 {
 				q.Prefix = strings.TrimSuffix(args[0], "/") + "/"
@@ -94,6 +98,9 @@ func kmipList(e *cli.Env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&destroyed, "destroyed", false, "only objects that can be restored: destroyed by a client, or hidden")
 	c.Flags().BoolVar(&duplicates, "duplicates", false, "only objects that share a name with another one in their folder")
+	c.Flags().StringVar(&number, "versions-of", "", "list the versions of MariaDB's key with this `number`")
+	c.MarkFlagsMutuallyExclusive("versions-of", "destroyed")
+	c.MarkFlagsMutuallyExclusive("versions-of", "duplicates")
 	return c
 }
 

@@ -235,3 +235,29 @@ The server uses the new version after its next start. See conclave help mariadb.
 	cli.Required(c, "folder")
 	return c
 }
+
+var versionTable = cli.Layout{
+	Brief: cli.ColumnsOf("version", "key", "state"),
+	Wide:  cli.ColumnsOf("version", "key", "state", "created_at", "last_used_at"),
+}
+
+// listVersions shows which object the server gets for each version of a key. Only the latest of them has a name.
+func listVersions(ctx context.Context, e *cli.Env, c *client.Client, args []string, number string) error {
+	if len(args) == 0 || !numbered.IsNumber(number) {
+		return cli.BadArgument("--versions-of needs the server's folder, and the number of one of MariaDB's keys",
+			"conclave kmip list FOLDER --versions-of 1")
+	}
+	f, err := numbered.Read(ctx, c, strings.TrimSuffix(args[0], "/"))
+	if err != nil {
+		return err
+	}
+	latest, err := f.Latest(number)
+	if err != nil {
+		return err
+	}
+	var rows []any // any: as cli.Object holds lists
+	for _, v := range f.Versions(latest) {
+		rows = append(rows, objectRow(v.Key).With("version", uint64(v.Number)))
+	}
+	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, versionTable)
+}

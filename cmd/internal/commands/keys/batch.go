@@ -74,6 +74,9 @@ const (
 func showResults(e *cli.Env, all []keyResult) error {
 	items := make([]any, len(all))
 	for i, o := range all {
+		if !e.Structured() {
+			o.Result = o.ForPeople()
+		}
 		items[i] = cli.Object{{Name: "name", Value: o.Name}, {Name: "result", Value: o.Result}, {Name: "detail", Value: o.Detail}}
 	}
 	table := cli.ColumnsOf("name", "result", "detail")

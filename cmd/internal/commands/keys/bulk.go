@@ -30,17 +30,21 @@ import (
 
 // job is one change to many keys, and the first line of its results file. The keys are chosen once, when it begins.
 type job struct {
-	Action       string            `json:"action"`
-	Reason       string            `json:"reason,omitempty"`
-	SuspendedFor string            `json:"suspended_for,omitempty"`
-	States       []string          `json:"states,omitempty"` // that the selector named
-	Set          map[string]string `json:"set,omitempty"`
-	Remove       []string          `json:"remove,omitempty"`
-	Class        string            `json:"class,omitempty"`
-	IdleFor      time.Duration     `json:"idle_for_ns,omitempty"`
-	Destroy      bool              `json:"destroy,omitempty"`
-	Unfinished   bool              `json:"include_unfinished,omitempty"`
-	Keys         []chosenKey       `json:"keys"`
+	Action         string            `json:"action"`
+	Reason         string            `json:"reason,omitempty"`
+	SuspendedFor   string            `json:"suspended_for,omitempty"`
+	States         []string          `json:"states,omitempty"` // that the selector named
+	Set            map[string]string `json:"set,omitempty"`
+	Remove         []string          `json:"remove,omitempty"`
+	Class          string            `json:"class,omitempty"`
+	IdleFor        time.Duration     `json:"idle_for_ns,omitempty"`
+	Destroy        bool              `json:"destroy,omitempty"`
+	Unfinished     bool              `json:"include_unfinished,omitempty"`
+	Finished       bool              `json:"finished,omitempty"`
+	AcceptGaps     bool              `json:"accept_gaps,omitempty"`
+	Below          uint32            `json:"below,omitempty"`
+	ReplacedBefore time.Time         `json:"replaced_before,omitzero"`
+	Keys           []chosenKey       `json:"keys"`
 }
 
 type chosenKey struct {
@@ -49,6 +53,7 @@ type chosenKey struct {
 	Newest uint32 `json:"newest"` // version; a key with a later one is not rotated again
 
 	Versions []uint32 `json:"versions,omitempty"` // to retire
+	Below    uint32   `json:"below,omitempty"`    // the version below which to sign off
 }
 
 var bulkActions = map[string]string{
@@ -58,11 +63,12 @@ var bulkActions = map[string]string{
 	"label":   "Set or remove labels on the selected keys",
 
 	"set-class": "Move the selected keys to a class, unless that ends a version's use at once",
-	"retire":    "Deactivate old versions that have no recent recorded use and no other dependant",
+	"retire":    "Deactivate old versions that are finished or idle, and have no other dependant",
+	"sign-off":  "State that no data needs the old versions of the selected keys",
 }
 
 func bulkCommand(e *cli.Env) *cobra.Command {
-	c := &cobra.Command{Use: "bulk", Short: "Rotate, suspend, resume, label, classify or retire many keys"}
+	c := &cobra.Command{Use: "bulk", Short: "Rotate, suspend, resume, label, classify, sign off or retire many keys"}
 	for action := range bulkActions {
 		c.AddCommand(bulkAction(e, action))
 	}
@@ -96,7 +102,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 	todo, query := job{Action: action}, &vaultpb.ListKeysRequest{}
 	var b batch
 	var all, dryRun bool
-	var path string
+	var path, replacedBefore string
 	var set []string
 	c := &cobra.Command{
 		Use: action, Short: bulkActions[action], Args: cobra.NoArgs,
@@ -112,6 +118,15 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				return err
 			}
 			todo.Set, todo.States = reconcile.LabelMap(labels), query.GetStates()
+			cutOff, err := cli.ParseSince("replaced-before", replacedBefore, time.Now())
+			if err != nil {
+				return err
+			} else if cutOff != nil {
+				todo.ReplacedBefore = cutOff.AsTime()
+			}
+			if cmd.Flags().Changed("idle-for") && todo.IdleFor <= 0 {
+				return cli.BadArgument("--idle-for must be longer than zero", "")
+			}
 			if err := todo.validate(); err != nil {
 				return cli.BadArgument(err.Error(), "")
 			}
@@ -121,6 +136,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					suggest.Command("conclave bulk continue %s", path)+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
+			rotated := impact.Rotations{}
 			classOf := map[string]string{}
 			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
@@ -129,10 +145,18 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					return
 				}
 				unmatched = slices.DeleteFunc(unmatched, func(class string) bool { return class == k.GetClass() })
-				todo.Keys = append(todo.Keys, chosenKey{Name: k.GetName(), ID: k.GetId(), Newest: newest(k)})
+				todo.Keys = append(todo.Keys, chosenKey{Name: k.GetName(), ID: k.GetId(), Newest: newest(k), Below: todo.cutOff(k)})
 				o := keyResult{Name: k.GetName(), Result: "would " + action, Detail: todo.skips(k)}
 				if o.Detail != "" {
 					o.Result = resultWouldSkip
+				}
+				if action == "rotate" && o.Detail == "" {
+					rotated.Add(k, false)
+				}
+				if action == "retire" {
+					for _, held := range advice.HeldDestructions(k) { // the job leaves these alone
+						e.Say("%s: %s", k.GetName(), held)
+					}
 				}
 				if action == "suspend" {
 					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
@@ -149,8 +173,20 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case len(plan) == 0:
 				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), slices.Concat(unmatched, query.GetLabels(), []string{strings.TrimSuffix(query.GetPrefix(), "/")})...)
 				return kind.New(kind.NotFound, "no key matches, so nothing was done", nil)
+			case action == "rotate":
+				rotated.Warn(e)
 			case action == "retire":
-				err = todo.planRetirement(cmd.Context(), e, c, query, plan, classOf)
+				retirement, err := todo.planRetirement(cmd.Context(), c, query, plan, classOf)
+				if err != nil {
+					return err
+				}
+				retirement.warn(e, todo, dryRun)
+				if dryRun && !e.Structured() && retirement.long(e) {
+					e.Say("nothing was changed; -o wide lists every key")
+					return e.WriteText(cli.PrintableLines(retirement.summary()))
+				}
+			case action == "sign-off":
+				err = todo.planSignOffs(cmd.Context(), &b, c, plan)
 			case action == "set-class":
 				err = todo.planMoves(cmd.Context(), &b, c, query, plan)
 			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer
@@ -192,8 +228,15 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 		f.BoolVar(&todo.Unfinished, "include-unfinished", false,
 			"also retire idle versions that stored data or a signer may still need; with --destroy, that data is lost")
 		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
-		cli.Required(c, "idle-for")
+		f.BoolVar(&todo.Finished, "finished", false, "only versions that a sign-off or their class's data lifetime has finished")
+		f.BoolVar(&todo.AcceptGaps, "accept-gaps", false, "count a version as idle although a gap in the record may hide uses")
+		c.MarkFlagsMutuallyExclusive("finished", "include-unfinished")
 		cli.Required(c, "reason")
+	case "sign-off":
+		f.Var(cli.Instant{Into: &replacedBefore}, "replaced-before",
+			"the `time` at which the re-encryption began, in RFC 3339 or as a duration ago: sign off the versions that were old by then")
+		f.Uint32Var(&todo.Below, "below", 0, "sign off the versions below this `version` of every key")
+		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
 	case "label":
 		listflag.LinesVar(f, &set, "set", "`name=value`, repeatable: add or replace this label")
 		listflag.LinesVar(f, &todo.Remove, "remove", "`name` of a label to remove; repeatable")
@@ -224,12 +267,17 @@ func (j job) validate() error {
 		return errors.New("--set and --remove name the same label")
 	case j.Action == "set-class" && j.Class == "":
 		return errors.New("--to is empty; name a class")
-	case j.Action == "retire" && j.IdleFor <= 0:
-		return errors.New("--idle-for must be longer than zero")
+	case j.Action == "retire" && (j.IdleFor < 0 || (j.IdleFor == 0 && !j.Finished)):
+		return errors.New("choose versions with --finished, with --idle-for, or with both")
+	case j.Action == "sign-off" && (j.Below == 0) == j.ReplacedBefore.IsZero():
+		return errors.New("give either --replaced-before with the time at which the re-encryption began, or --below; " +
+			"a key may have been rotated since then")
+	case j.ReplacedBefore.After(time.Now()):
+		return errors.New("--replaced-before is in the future; give the time at which the re-encryption began")
 	case (j.Action == "suspend" || j.Action == "resume" || j.Action == "retire") && strings.TrimSpace(j.Reason) == "":
 		return errors.New("--reason is empty; the log needs a reason for this change")
 	}
-	return cmp.Or(validLabels(j.Set), fsm.ValidReason(j.Reason))
+	return cmp.Or(validLabels(j.Set), fsm.ValidReason(j.loggedReason()))
 }
 
 // ofChanged leaves out the keys that a plan skips.
@@ -247,6 +295,9 @@ func (j job) question(keys []chosenKey) string {
 	switch j.Action {
 	case "set-class":
 		what = "to move to class " + j.Class
+	case "sign-off":
+		keys = slices.DeleteFunc(slices.Clone(keys), func(k chosenKey) bool { return k.Below <= 1 })
+		what = "with old versions to sign off"
 	case "retire":
 		keys = slices.DeleteFunc(slices.Clone(keys), func(k chosenKey) bool { return len(k.Versions) == 0 })
 		if what = "with old versions to deactivate permanently"; j.Destroy {
@@ -309,6 +360,13 @@ func (j job) skips(k *vaultpb.Key) string {
 		if latest.GetSuspendedFor() != j.SuspendedFor {
 			return "it was suspended for another reason: " + latest.GetSuspendedFor()
 		}
+	case "sign-off":
+		if fsm.KeyName(k.GetName()).Own() {
+			return "the cluster manages it"
+		}
+		if j.Below > k.GetPrimaryVersion() {
+			return fmt.Sprintf("its primary version is %d, so no data has moved to version %d", k.GetPrimaryVersion(), j.Below)
+		}
 	case "set-class":
 		if k.GetClass() == j.Class {
 			return "it is in this class already"
@@ -366,6 +424,8 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 		return resultSkipped, j.skips(k), keybatch.AwaitForce(ctx, c, k)
 	case j.Action == "retire":
 		return j.retire(ctx, c, chosen, k)
+	case j.Action == "sign-off":
+		return j.signOff(ctx, c, chosen)
 	case j.Action == "set-class":
 		return j.move(ctx, c, chosen.Name)
 	case j.Action == "label":

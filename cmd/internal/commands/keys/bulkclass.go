@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -16,7 +17,7 @@ import (
 func (j job) misfit(ctx context.Context, c *client.Client, name string) (string, error) {
 	check, err := c.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: name, Class: &vaultpb.Class{Name: j.Class}})
 	ends := slices.DeleteFunc(check.GetFollows(), func(effect *vaultpb.ClassEffect) bool {
-		return effect.GetControl() == "rotate_every" || effect.GetControl() == "rotate_uses"
+		return effect.GetControl() == "rotate_every" || effect.GetControl() == "rotate_uses" || effect.GetControl() == "publish_before"
 	})
 	if all := append(check.GetBreaks(), ends...); len(all) > 0 {
 		return fmt.Sprintf("%s; see %s", all[0].GetWhy(),
@@ -50,6 +51,6 @@ func (j job) move(ctx context.Context, c *client.Client, name string) (result, d
 	if why, err := j.misfit(ctx, c, name); why != "" || err != nil {
 		return resultSkipped, why, err
 	}
-	_, err = c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: name, Class: j.Class, Reason: j.Reason})
-	return resultDone, "", err
+	reply, err := c.SetKeyClass(ctx, &vaultpb.SetKeyClassRequest{Name: name, Class: j.Class, Reason: j.Reason})
+	return resultDone, advice.Reopening(reply.GetKey(), time.Now()), err
 }

@@ -158,6 +158,10 @@ func (d *journalDecoder) job(j *job) error {
 		"keys":          func() error { return d.each('[', func() error { return d.key(j) }) },
 
 		"include_unfinished": func() error { return d.Decode(&j.Unfinished) },
+		"finished":           func() error { return d.Decode(&j.Finished) },
+		"accept_gaps":        func() error { return d.Decode(&j.AcceptGaps) },
+		"below":              func() error { return d.Decode(&j.Below) },
+		"replaced_before":    func() error { return d.Decode(&j.ReplacedBefore) },
 	}
 	return d.each('{', func() error {
 		name, err := d.Token()

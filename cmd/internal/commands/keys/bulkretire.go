@@ -10,8 +10,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -21,7 +19,26 @@ import (
 )
 
 func (j job) oldVersions(name string) *vaultpb.ListDependantsRequest {
-	return &vaultpb.ListDependantsRequest{Name: name, Old: true, IdleFor: durationpb.New(j.IdleFor)}
+	q := &vaultpb.ListDependantsRequest{Name: name, Old: true}
+	if j.IdleFor != 0 {
+		q.IdleFor = durationpb.New(j.IdleFor)
+	}
+	return q
+}
+
+// loggedReason adds the checks that the job waives, because only the client makes them.
+func (j job) loggedReason() string {
+	var waived []string
+	if j.Unfinished {
+		waived = append(waived, "--include-unfinished")
+	}
+	if j.AcceptGaps {
+		waived = append(waived, "--accept-gaps")
+	}
+	if len(waived) == 0 {
+		return j.Reason
+	}
+	return j.Reason + " (" + strings.Join(waived, " ") + ")"
 }
 
 // retirement lists the changes that a version in this state still needs.
@@ -35,28 +52,17 @@ func (j job) retirement(v *vaultpb.VersionDependants) (all []vaultpb.KeyAction) 
 	return all
 }
 
-// unfinished says why the job leaves a version that it would otherwise retire as idle, or returns "".
-func (j job) unfinished(v *vaultpb.VersionDependants) string {
-	if j.Unfinished || len(j.retirement(v)) == 0 || len(v.GetObstacles()) > 0 {
-		return ""
-	}
-	return advice.Unfinished(v, j.Destroy)
-}
-
 // idle returns those of a key's old versions that the job retires, and says why the others stay.
-func (j job) idle(old []*vaultpb.VersionDependants, confirmed func(uint32) bool) (idle []*vaultpb.VersionDependants, staying []string) {
+func (j job) idle(
+	old []*vaultpb.VersionDependants, decide func(*vaultpb.VersionDependants) stay,
+) (idle []*vaultpb.VersionDependants, staying []string) {
 	for _, v := range old {
-		switch {
-		case len(j.retirement(v)) == 0:
-		case len(v.GetObstacles()) > 0:
-			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), advice.Verdict(v, time.Now().Add(-j.IdleFor))))
-		case j.Destroy && v.GetNeedsOverride():
-			staying = append(staying, fmt.Sprintf("version %d stays (its class protects it as in use)", v.GetVersion()))
-		case j.unfinished(v) != "":
-			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), j.unfinished(v)))
-		case !confirmed(v.GetVersion()):
-			staying = append(staying, fmt.Sprintf("version %d stays (it was not idle when the job began)", v.GetVersion()))
-		default:
+		if len(j.retirement(v)) == 0 {
+			continue
+		}
+		if why := decide(v).detail; why != "" {
+			staying = append(staying, fmt.Sprintf("version %d stays (%s)", v.GetVersion(), why))
+		} else {
 			idle = append(idle, v)
 		}
 	}
@@ -79,68 +85,54 @@ func retirementDetail(idle []*vaultpb.VersionDependants, outcome string, staying
 	return cmp.Or(strings.Join(staying, "; "), "it has no old version to retire")
 }
 
-// planRetirement chooses the versions, and names those who used them before the idle time. plan has one line for each key of the job.
+// planRetirement chooses the versions. plan has one line for each key of the job.
 func (j job) planRetirement(
-	ctx context.Context, e *cli.Env, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
-) error {
-	classes, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
-	if err != nil {
-		return err
+	ctx context.Context, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
+) (retirementPlan, error) {
+	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
+	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
+	if err == nil && j.Finished {
+		err = checkFinishedLevel(ctx, c, "--finished")
 	}
-	outcomes := map[string]string{}
-	for _, class := range classes.GetItems() {
-		if outcomes[class.GetName()] = "would be deactivated"; j.Destroy {
-			outcomes[class.GetName()] = "would be destroyed after " + plain.Duration(class.GetMinDestroyWait().AsDuration())
-		}
+	if err != nil {
+		return p, err
+	}
+	classes := map[string]*vaultpb.Class{}
+	for _, class := range listed.GetItems() {
+		classes[class.GetName()] = class
 	}
 	answer := advice.ListDependants(ctx, c, selecting(j.oldVersions(""), filter))
 	if answer.Err != nil {
-		return answer.Err
+		return p, answer.Err
 	}
+	p.old = answer.Items
 	old := map[string][]*vaultpb.VersionDependants{}
 	for _, v := range answer.Items {
 		old[v.GetKey()] = append(old[v.GetKey()], v)
 	}
-	var retired advice.Dependants
 	for i, k := range j.Keys {
-		idle, staying := j.idle(old[k.Name], func(uint32) bool { return true })
-		if plan[i].Detail = retirementDetail(idle, outcomes[classOf[k.Name]], staying); len(idle) == 0 {
+		class := classes[classOf[k.Name]]
+		p.outcomes[k.Name] = "would be deactivated"
+		if j.Destroy {
+			p.outcomes[k.Name] = "would be destroyed after " + plain.Duration(class.GetMinDestroyWait().AsDuration())
+		}
+		idle, staying := j.idle(old[k.Name], func(v *vaultpb.VersionDependants) stay {
+			s := j.stays(v, class, time.Now())
+			if s.detail != "" {
+				p.stays[v] = s
+			}
+			return s
+		})
+		plan[i].Detail = retirementDetail(idle, p.outcomes[k.Name], staying)
+		if len(idle) == 0 {
 			plan[i].Result = resultWouldSkip
 		}
 		for _, v := range idle {
-			j.Keys[i].Versions, retired.Items = append(j.Keys[i].Versions, v.GetVersion()), append(retired.Items, v)
+			j.Keys[i].Versions = append(j.Keys[i].Versions, v.GetVersion())
 		}
+		p.retired = append(p.retired, idle...)
 	}
-	impact.Say(e, retired)
-	j.warnOfRemainders(e, answer.Items, retired.Items)
-	return nil
-}
-
-// warnOfRemainders names the unfinished versions among the old ones, whether the job skips or retires them.
-func (j job) warnOfRemainders(e *cli.Env, old, retired []*vaultpb.VersionDependants) {
-	var forced []*vaultpb.VersionDependants
-	for _, v := range retired {
-		if advice.Unfinished(v, j.Destroy) != "" {
-			forced = append(forced, v)
-		}
-		if r := v.GetRemainder(); j.Destroy && r.GetRewraps() > r.GetWrites() {
-			e.Say("warning: version %d of %s has more rewraps than writes, so the counts cannot show whether data remains",
-				v.GetVersion(), v.GetKey())
-		}
-	}
-	if len(forced) > 0 {
-		warnOfUnfinished(e, "--include-unfinished selects versions that these callers may still need", forced)
-	}
-	kept := slices.DeleteFunc(slices.Clone(old), func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) == "" })
-	if len(kept) == 0 {
-		return
-	}
-	warnOfUnfinished(e, "skipping "+plain.Count(len(kept), "idle version")+" that these callers may still need", kept)
-	next := "have them rewrap their data, or sign with the new version"
-	if kept[0].GetRemainder() == nil {
-		next = "upgrade the nodes, and run this command again"
-	}
-	e.Say("%s; if the callers confirm that they need nothing, add --include-unfinished", next)
+	return p, nil
 }
 
 // retire asks again, because a job may be continued long after its plan was confirmed.
@@ -149,13 +141,34 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 	if answer.Err != nil {
 		return "", "", answer.Err
 	}
-	idle, staying := j.idle(answer.Items, func(v uint32) bool { return slices.Contains(chosen.Versions, v) })
+	var class *vaultpb.Class
+	if j.Destroy && slices.ContainsFunc(answer.Items, (*vaultpb.VersionDependants).GetNeedsOverride) {
+		reply, err := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: k.GetClass()})
+		if err != nil {
+			return "", "", err
+		}
+		class = reply.GetClass()
+	}
+	idle, staying := j.idle(answer.Items, func(v *vaultpb.VersionDependants) stay {
+		s := j.stays(v, class, time.Now())
+		switch {
+		case s.detail != "" || slices.Contains(chosen.Versions, v.GetVersion()):
+			return s
+		case j.Finished:
+			return stay{detail: "it could not be retired when the job began"}
+		}
+		return stay{detail: "it was not idle when the job began"}
+	})
 	if len(idle) == 0 {
 		return resultSkipped, retirementDetail(nil, "", staying), keybatch.AwaitForce(ctx, c, k)
 	}
 	for _, v := range idle {
 		for _, action := range j.retirement(v) {
-			req := &vaultpb.ChangeKeyRequest{Name: chosen.Name, Version: v.GetVersion(), Action: action, Reason: j.Reason}
+			req := &vaultpb.ChangeKeyRequest{
+				Name: chosen.Name, Version: v.GetVersion(), Action: action, Reason: j.loggedReason(),
+				// Without --finished, the statement may still be what exempted the version from a check.
+				IfFinished: j.Finished || (v.GetFinish().GetFinished() && !j.Unfinished),
+			}
 			reply, err := c.ChangeKey(ctx, req)
 			if err != nil {
 				return "", "", fmt.Errorf("version %d: %w", v.GetVersion(), err)

@@ -135,8 +135,10 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		would, _ := c.CheckClass(cmd.Context(), &vaultpb.CheckClassRequest{Class: class}) // the change itself says what is wrong
+		would, err := c.CheckClass(cmd.Context(), &vaultpb.CheckClassRequest{Class: class})
+		impact.WarnIfRefused(e, err, "what this does to the keys of the class")
 		impact.WarnOfClass(cmd.Context(), e, c, name, would.GetRaised())
+		impact.WarnOfClassEffects(cmd.Context(), e, c, would)
 		if dryRun {
 			return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Class: class}, &vaultpb.ReplayUsesRequest{Change: &vaultpb.ReplayUsesRequest_Class{Class: &vaultpb.UpdateClassRequest{Class: class}}})
 		}
@@ -146,6 +148,9 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		reply, err := c.UpdateClass(cmd.Context(), &vaultpb.UpdateClassRequest{
 			RequestId: e.Flags.RequestID, Class: class, Revision: class.GetRevision(), Reason: reason,
 		})
+		if err == nil {
+			impact.SayReopeningInClass(cmd.Context(), e, c, name, would.GetLowered())
+		}
 		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
 		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
 	})
@@ -198,11 +203,21 @@ func checkClass(e *cli.Env, cmd *cobra.Command, c *client.Client, q *vaultpb.Che
 	case len(guarded) > 0:
 		return kind.New(kind.NeedsApproval, strings.Join(guarded, ", ")+" would be lowered, which needs approval", nil)
 	case len(reply.GetBreaks()) > 0:
-		return kind.New(kind.Conflict, "existing keys conflict with the change: first rotate or destroy those listed under breaks", nil)
+		return classConflict(reply.GetBreaks()[0])
 	case len(reply.GetLowered()) > 0:
 		e.Say("lowering %s requires --reason", strings.Join(reply.GetLowered(), ", "))
 	}
 	return nil
+}
+
+// classConflict repeats the node's reason, because no remedy fits all conflicts. A rotation leaves the old version in the class.
+func classConflict(first *vaultpb.ClassEffect) error {
+	what := first.GetKey()
+	if first.GetVersion() != 0 {
+		what = fmt.Sprintf("version %d of %s", first.GetVersion(), what)
+	}
+	return kind.New(kind.Conflict, fmt.Sprintf("existing keys conflict with the change, starting with %s (%s): %s",
+		what, first.GetControl(), first.GetWhy()), nil)
 }
 
 // checkMove is checkClass for one key, which may also leave a lockdown.
@@ -289,6 +304,14 @@ func controls(c *vaultpb.Class) *pflag.FlagSet {
 		"minimum time between scheduling a key's destruction and destroying it, for example 30d")
 	s.Var(cli.Period{Into: &c.ProtectInUse}, "protect-in-use",
 		"require an override to destroy a version that was used within this time or is handed out, for example 90d; 0 disables it")
+	s.Var(cli.Period{Into: &c.DataLifetime}, "data-lifetime",
+		"count a version as finished this long after its replacement or its last write, whichever is later; "+
+			"include cache time and backup retention; 0 means never")
+	s.Var(cli.Period{Into: &c.PublishBefore}, "publish-before",
+		"also rotate signing keys, JWT issuers and SSH CAs, and publish each public key this long before it signs, for example 2d; "+
+			"0 disables it")
+	s.Var(cli.Period{Into: &c.AutoDestroy}, "auto-destroy",
+		"schedule the destruction of a version that has been finished for this long, for example 90d; needs --protect-in-use; 0 means never")
 	s.BoolVar(&c.Mfa, "mfa", c.GetMfa(), "require a second factor to change or export a key of this class")
 	s.StringVar(&c.Lease, "lease", c.GetLease(), "lease mode: strict, leased or available")
 	s.StringVar(&c.UsageLog, "usage-log", c.GetUsageLog(), "usage log mode: forwarded (to a SIEM), durable or buffered")

@@ -24,7 +24,7 @@ func keyDependants(e *cli.Env) *cobra.Command {
 		Use: "dependants [NAME]", Aliases: []string{"dependents"}, Short: "Show what depends on each version of one key or of many",
 		Long: "Show what depends on key versions: their callers, however long ago they called, and what needs a key without calling. " +
 			"Stored ciphertexts and offline verifiers cannot be seen.\n\n" +
-			"With --old and --idle-for, the list shows which versions are idle, and who must still re-encrypt.",
+			"With --old, the list begins with who wrote data and has not finished. With --idle-for, it shows which versions are idle.",
 		Example: "  conclave key dependants orders --version 1\n  conclave key dependants --old --idle-for 90d\n" +
 			"  conclave key dependants --ending-within 30d",
 		Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
@@ -42,7 +42,13 @@ func keyDependants(e *cli.Env) *cobra.Command {
 			if answer.Err != nil {
 				return answer.Err
 			}
-			return showDependants(e, asked, answer)
+			if err := showDependants(e, asked, answer); err != nil {
+				return err
+			}
+			if asked.EndingWithin != nil && len(answer.Items) > 0 && !e.Structured() {
+				e.Say("to see what to do about each date, run: conclave report calendar")
+			}
+			return nil
 		}),
 	}
 	cli.ListFilter(e, c, filter)
@@ -60,13 +66,6 @@ func selecting(q *vaultpb.ListDependantsRequest, f *vaultpb.ListKeysRequest) *va
 	q.Prefix, q.States, q.Classes, q.Algorithms, q.Labels = f.GetPrefix(), f.GetStates(), f.GetClasses(), f.GetAlgorithms(), f.GetLabels()
 	q.PageSize = cli.MaxPage
 	return q
-}
-
-func warnOfUnfinished(e *cli.Env, heading string, versions []*vaultpb.VersionDependants) {
-	finding := advice.Finding{Text: heading, Details: advice.UnfinishedByCaller(versions), Warns: true}
-	for _, line := range finding.Lines() {
-		e.Say("%s", line)
-	}
 }
 
 // showDependants prints a table for the questions that have one verdict for each version, and otherwise the whole answer.
@@ -96,20 +95,24 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 	var unfinished []*vaultpb.VersionDependants
 	for i, v := range answer.Items {
 		detail := advice.Verdict(v, since)
-		if why := advice.Unfinished(v, true); why != "" && !slices.Contains(v.GetObstacles(), string(dependence.Current)) {
-			detail = why + "; " + detail
-			unfinished = append(unfinished, v)
+		if !slices.Contains(v.GetObstacles(), string(dependence.Current)) {
+			if why := advice.Unfinished(v, true); why != "" {
+				detail = why + "; " + detail
+			} else if r := v.GetRemainder(); r.GetWrites() > 0 && !v.GetFinish().GetFinished() {
+				detail = advice.WritesAndRewraps(r) + "; " + detail
+			}
+			detail = advice.FinishText(v.GetFinish()) + "; " + detail
+			if !v.GetFinish().GetFinished() {
+				unfinished = append(unfinished, v)
+			}
 		}
 		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", detail)
 	}
-	if len(unfinished) > 0 {
-		warnOfUnfinished(e, "these callers may still need old versions, even idle ones", unfinished)
+	impact.WarnOfCallers(e, "these callers have not finished with old versions, and may need even idle ones", unfinished, advice.Unmoved)
+	if slices.ContainsFunc(unfinished, func(v *vaultpb.VersionDependants) bool { return v.GetFinish().GetAt() == nil }) {
+		e.Say("%s", advice.HowToSignOff)
 	}
-	for _, f := range answer.Gaps() {
-		for _, line := range f.Lines() {
-			e.Say("%s", line)
-		}
-	}
+	impact.SayFindings(e, answer.Gaps()...)
 	e.Say("%s", advice.Unseen)
 	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{
 		Brief: cli.ColumnsOf("key", "version", "state", "idle", "detail"),

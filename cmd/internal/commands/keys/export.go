@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/cloudimport"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -58,7 +59,10 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	case err != nil:
 		return cli.BadArgument(err.Error(), "")
 	case cmd.Flags().Changed("for"):
-		return x.forCloud(cmd, c, form)
+		if err = x.forCloud(cmd, c, form); err == nil {
+			x.warnOfSchedule(cmd.Context(), c)
+		}
+		return err
 	case req.GetDestination() != "":
 		return cli.BadArgument("--destination needs --for", "")
 	}
@@ -86,7 +90,13 @@ func (x *export) run(cmd *cobra.Command, c *client.Client, name string) error {
 	if x.out != cli.StandardStream && !e.Structured() {
 		e.Say("note: revoking or destroying the key here will not reach the recipient's copy")
 	}
+	x.warnOfSchedule(cmd.Context(), c)
 	return nil
+}
+
+func (x *export) warnOfSchedule(ctx context.Context, c *client.Client) {
+	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: x.req.GetName()}) // the export is done, so a failure only loses the warning
+	impact.WarnOfSchedule(x.env, reply.GetKey())
 }
 
 // recipient reads the public key of an export without --for. The file may be another cluster's import key, which says

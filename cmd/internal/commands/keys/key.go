@@ -24,7 +24,7 @@ import (
 func keyCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "key", Short: "Create, inspect, rotate, restrict and destroy keys"}
 	c.AddCommand(keyCreate(e), keyGet(e), keyList(e), keyHistory(e), keyRotate(e), keyPublic(e), keyUpdate(e), keySetClass(e), keySetPrimary(e), keyBudget(e), keyRelease(e))
-	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e), keyDependants(e))
+	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e), keyDependants(e), keySignOff(e))
 	c.AddCommand(keyChanges(e)...)
 	return c
 }
@@ -69,6 +69,7 @@ func keyCreate(e *cli.Env) *cobra.Command {
 		reply, err := c.CreateKey(cmd.Context(), req)
 		if err == nil {
 			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
+			impact.WarnOfSchedule(e, reply.GetKey())
 		}
 		return e.Show(reply, err)
 	})
@@ -88,6 +89,12 @@ func keyGet(e *cli.Env) *cobra.Command {
 	c := keyArg(e, "show", "Show a key and its versions", func(cmd *cobra.Command, c *client.Client, name string) error {
 		reply, err := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name, Twins: true})
 		warnOfTwins(e, reply)
+		impact.SayReopening(e, reply.GetKey())
+		impact.WarnOfSchedule(e, reply.GetKey())
+		if reply.GetKey().GetIssues() != "" { // an active key can belong to a CA that cannot issue
+			ca, _ := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: name}) // a failure loses only the warnings
+			e.Warn(advice.IssuerWarnings(ca.GetIssuer()))
+		}
 		for _, held := range advice.HeldDestructions(reply.GetKey()) {
 			e.Say("%s", held)
 		}
@@ -119,7 +126,11 @@ func keyRotate(e *cli.Env) *cobra.Command {
 				return err
 			}
 		}
-		return e.Show(c.RotateKey(cmd.Context(), req))
+		reply, err := c.RotateKey(cmd.Context(), req)
+		rotated := impact.Rotations{}
+		rotated.Add(reply.GetKey(), at != nil)
+		rotated.Warn(e)
+		return e.Show(reply, err)
 	})
 	c.Flags().StringVar(&public, "public-file", "", "`file` with the next public key, for a key that was imported with --public-file")
 	c.Flags().Var(cli.Instant{Into: &activateAt}, "activate-at",
@@ -184,11 +195,15 @@ func keyHistory(e *cli.Env) *cobra.Command {
 func keyPublic(e *cli.Env) *cobra.Command {
 	req := &vaultpb.GetPublicKeyRequest{}
 	var jwks bool
+	var output jwksOutput
 	c := keyArg(e, "public", "Print the public key as SubjectPublicKeyInfo PEM, or as a JWKS", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) error {
 		if jwks {
-			return printJWKS(cmd.Context(), e, c, name)
+			return output.write(cmd.Context(), e, c, name)
+		}
+		if output != (jwksOutput{}) {
+			return cli.BadArgument("--out and --every need --jwks", "")
 		}
 		req.Name = name
 		reply, err := c.GetPublicKey(cmd.Context(), req)
@@ -202,20 +217,10 @@ func keyPublic(e *cli.Env) *cobra.Command {
 	})
 	versionFlag(e, c, &req.Version, "key version; 0 means the primary version")
 	c.Flags().BoolVar(&jwks, "jwks", false,
-		"print a JSON Web Key Set for verifiers of JWTs, without the versions that are compromised, suspended or being destroyed")
+		"print a JSON Web Key Set for verifiers of JWTs, without the versions that are finished, compromised, suspended or being destroyed")
+	output.flags(c)
 	c.MarkFlagsMutuallyExclusive("jwks", "version")
 	return c
-}
-
-func printJWKS(ctx context.Context, e *cli.Env, c *client.Client, name string) error {
-	set, err := c.Keys().JWKS(ctx, name)
-	if err != nil {
-		return err
-	}
-	if e.Structured() {
-		return e.Print(set)
-	}
-	return e.WriteText(string(set) + "\n")
 }
 
 // planFlags are the words, links and dates of a key that create and update have in common.
@@ -318,12 +323,17 @@ func keySetClass(e *cli.Env) *cobra.Command {
 		ValidArgsFunction: e.Completing(cli.KeyThenClass),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			impact.Warn(e, impact.OfKey(cmd.Context(), c, args[0], 0))
+			move := &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}}
+			would, _ := c.CheckClass(cmd.Context(), move) // the change itself says what is wrong
+			impact.WarnOfClassEffects(cmd.Context(), e, c, would)
 			if dryRun {
 				return checkMove(e, cmd, c, args[0], args[1])
 			}
 			req.Name, req.Class, req.RequestId = args[0], args[1], e.Flags.RequestID
 			reply, err := c.SetKeyClass(cmd.Context(), req)
 			if err == nil {
+				impact.SayReopening(e, reply.GetKey())
+				impact.WarnOfSchedule(e, reply.GetKey())
 				e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
 			}
 			return e.Show(reply, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -38,6 +39,8 @@ var changes = []change{
 		vaultpb.KeyAction_KEY_ACTION_DESTROY, false, true},
 	{"cancel-destroy", "Cancel a scheduled destruction; the key returns to its previous state, but a deactivated KMIP object becomes usable",
 		vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY, false, false},
+	{"reopen", "Let versions decrypt again after their recipient period, if their class now allows it",
+		vaultpb.KeyAction_KEY_ACTION_REOPEN, true, false},
 }
 
 func keyChanges(e *cli.Env) []*cobra.Command {
@@ -70,6 +73,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 				e.Say("%s", strings.TrimSpace(line))
 			}
 		}
+		if deactivates := advice.Lasting(req) != "" && !advice.Urgent(req); deactivates {
+			impact.WarnOfDeactivation(cmd.Context(), e, c, name, req.GetVersion(), time.Now())
+		}
 		if preview.Dry {
 			if err := preview.Show(cmd.Context(), e, c, name, req.GetVersion()); err != nil {
 				return err
@@ -94,6 +100,8 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		reply, err := c.ChangeKey(cmd.Context(), req)
 		if err == nil {
 			err = checkRefusal(req, reply.GetKey())
+		} else if ch.action == vaultpb.KeyAction_KEY_ACTION_REOPEN {
+			err = explainLevel(cmd.Context(), c, "reopening a version", err)
 		}
 		if advice.Urgent(req) && reply != nil {
 			warnOfCopies(e, reply.GetKey(), req)

@@ -49,6 +49,9 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			req.Decoy = &decoy
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
+		if at := req.GetDeactivateAt(); at != nil {
+			impact.WarnOfDeactivation(cmd.Context(), e, c, name, datedVersion(cmd.Context(), c, req), at.AsTime())
+		}
 		if preview.Dry {
 			return preview.Show(cmd.Context(), e, c, name, narrowedVersion(cmd.Context(), c, req))
 		} else if req.GetNeverExportable() || req.GetDeactivateAt() != nil {
@@ -60,6 +63,9 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 		} else {
 			WarnOfStrangers(cmd.Context(), e, c, req.GetSetLabels())
 			reply, err = c.UpdateKey(cmd.Context(), req)
+		}
+		if req.GetRotateEvery() != nil {
+			impact.WarnOfSchedule(e, reply.GetKey())
 		}
 		return showUpdated(e, reply, err)
 	})
@@ -85,7 +91,13 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 func narrowedVersion(ctx context.Context, c *client.Client, req *vaultpb.UpdateKeyRequest) uint32 {
 	if req.GetNeverExportable() || req.GetDeactivateAt() == nil {
 		return 0
-	} else if req.GetVersion() != 0 {
+	}
+	return datedVersion(ctx, c, req)
+}
+
+// datedVersion is the version whose dates an update sets.
+func datedVersion(ctx context.Context, c *client.Client, req *vaultpb.UpdateKeyRequest) uint32 {
+	if req.GetVersion() != 0 {
 		return req.GetVersion()
 	}
 	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the update itself says what is wrong
@@ -206,7 +218,10 @@ func WarnOfStrangers(ctx context.Context, e *cli.Env, c *client.Client, labels [
 		if trusted == nil {
 			var err error
 			if trusted, err = c.ListTrusted(ctx, &vaultpb.ListTrustedRequest{}); err != nil {
-				return // who may change keys may see them; the change itself says what is wrong
+				if kind.Of(err) == kind.Denied { // the change itself reports any other failure
+					e.Say("note: with your permissions, the command cannot check whether %s is a trusted provider or CA", authority)
+				}
+				return
 			}
 		}
 		if !slices.ContainsFunc(trusted.GetItems(), func(a *vaultpb.ForeignAuthority) bool { return a.GetName() == authority }) {

@@ -17,10 +17,15 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// Export prints the keys that the flags of cli.ListFilter select, after the given other sections of the file.
-func Export(e *cli.Env, cmd *cobra.Command, c *client.Client, query *vaultpb.ListKeysRequest, sections cli.Object) error {
+// Export prints the keys that the flags of cli.ListFilter select within the folders, after the other sections of the file.
+func Export(
+	e *cli.Env, cmd *cobra.Command, c *client.Client, query *vaultpb.ListKeysRequest, folders reconcile.Folders, sections cli.Object,
+) error {
 	m := reconcile.Manifest{Keys: []reconcile.Spec{}}
 	add := func(k *vaultpb.Key) {
+		if !folders.Governs(k.GetName()) {
+			return
+		}
 		if is := advice.KindOf(k); is.Described {
 			m.Keys = append(m.Keys, reconcile.SpecOf(k))
 		} else if !is.Known() {

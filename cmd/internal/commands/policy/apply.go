@@ -41,10 +41,14 @@ approval opens a request, and the command exits with code 5. If you run it again
 It never destroys a key, and does not change keys or sections that the file omits. A change that takes a key out of a lockdown is
 marked in the plan, and needs approval. conclave help bulk describes the format of keys, conclave help policy that of the other
 sections, and conclave export writes such a file.`,
-		Example: "  conclave apply -f policy.yaml --check\n  conclave apply -f policy.yaml --prune --idle-for 90d --yes --change-rights",
+		Example: "  conclave apply -f policy.yaml --check\n" +
+			"  conclave apply -f policy.yaml --prune --idle-for 90d --apply-denies --yes --change-rights",
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			if a.IdleFor = a.idleFor.AsDuration(); a.IdleFor == 0 && cmd.Flags().Changed("idle-for") {
 				return cli.BadArgument("--idle-for must be longer than zero", "")
+			}
+			if a.IdleFor == 0 && (a.AcceptGaps || a.ApplyDenies) {
+				return cli.BadArgument("--accept-gaps and --apply-denies need --idle-for", "")
 			}
 			return a.run(cmd.Context(), c)
 		}),
@@ -57,9 +61,13 @@ sections, and conclave export writes such a file.`,
 		fmt.Sprintf("only show the plan, and exit with code %d if the cluster differs from the file", kind.ExitDrift))
 	f.BoolVar(&a.ChangeRights, "change-rights", false,
 		"with --yes: also change the policy, and the users, class, usage limit and exportability of existing keys")
-	f.BoolVar(&a.Prune, "prune", false, "remove what the file's sections lack, except keys and anything that denies")
+	f.BoolVar(&a.Prune, "prune", false, "remove what the file's sections lack within its folders, except keys and anything that denies")
 	f.Var(cli.Period{Into: &a.idleFor}, "idle-for",
 		"change nothing if a removal cuts off a caller of this recent time, a client that fetches keys, or unknown callers; for example 90d")
+	f.BoolVar(&a.AcceptGaps, "accept-gaps", false,
+		"with --idle-for: go by the recorded callers, even if the record has a gap, as after the loss of a node")
+	f.BoolVar(&a.ApplyDenies, "apply-denies", false,
+		"if --idle-for stops the file, still apply its new denies, and exit with code 1")
 	listflag.LinesVar(f, &a.Lift, "lift", "remove a deny that the file lacks, by the `name` that the plan shows; repeatable")
 	f.StringVar(&a.Secrets, "secrets", "", "`directory` with the files PROVIDER.client_secret and PROVIDER.discovery_token")
 	f.StringVar(&a.Reason, "reason", "", "reason to record in the log for changes of the policy, and when keys move to another class")
@@ -92,7 +100,9 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 		err = e.WriteText(cli.PrintableLines(diff))
 	}
 	var omitted []reconcile.Omission
-	switch inUse := p.InUse(); {
+	inUse := p.InUse()
+	onlyDenies := inUse != nil && a.ApplyDenies && len(p.WaitingDenies()) > 0
+	switch {
 	case err != nil:
 	case a.check:
 		omitted = p.Omissions()
@@ -100,7 +110,7 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 			e.Say("note: %s", o)
 		}
 		e.Say("%s", summary)
-	case a.DryRun || inUse != nil:
+	case a.DryRun || (inUse != nil && !onlyDenies):
 		e.Say("%s", summary)
 		err = inUse
 	case !p.Writes():
@@ -109,6 +119,10 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 	case rights && !a.ChangeRights && (e.Flags.Yes || !e.Person()):
 		err = cli.BadArgument("the lines marked ! change rights, which needs separate confirmation; nothing was done",
 			"the same command with --yes --change-rights to confirm")
+	case onlyDenies:
+		if err = e.Decide(ctx, "--idle-for stops this plan, so only its denies are applied."); err == nil {
+			err = p.ApplyOnlyDenies(ctx)
+		}
 	default:
 		if err = e.Decide(ctx, summary); err == nil {
 			err = p.Apply(ctx)

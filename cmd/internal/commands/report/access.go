@@ -83,6 +83,7 @@ type review struct {
 	who, by string
 	actions []string
 	unused  bool
+	unknown int // lines that --unused has left out because they may have been used
 
 	// The cluster's answers, by all that they depend on.
 	holding map[string][]*vaultpb.Holder
@@ -109,7 +110,7 @@ Lines with the key * show who can change grants, and can therefore obtain any ot
 	c.Flags().StringVar(&r.by, "by", "key", "sort by key or by person")
 	listflag.Var(c.Flags(), &r.actions, "action", "only these actions, such as sign,export")
 	c.Flags().BoolVar(&r.unused, "unused", false,
-		"only permissions to use a key that the usage logs show as unused; the USED column says whether that is certain")
+		"only permissions to use a key that are known to be unused")
 	_ = c.RegisterFlagCompletionFunc("by", cobra.FixedCompletions([]string{"key", "person"}, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := r.check(); err != nil {
@@ -151,10 +152,11 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 	lines := 0
 	flush := func() error {
 		page := kept
-		kept, lines = nil, lines+len(page)
+		kept = kept[:0]
+		lines += len(page)
 		r.progress.Erase()
 		for part := range slices.Chunk(page, pageSize) {
-			if err := cli.AddRows(out, part); err != nil {
+			if err := cli.AddRows(out, rowsOf(part)); err != nil {
 				return err
 			}
 		}
@@ -167,7 +169,7 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 		} else if err != nil {
 			return err
 		}
-		kept = r.about(&vaultpb.Key{Name: string(fsm.Everything)}, governors)
+		kept = r.appendLines(kept, &vaultpb.Key{Name: string(fsm.Everything)}, governors)
 	}
 	hidden := 0
 	err := r.eachPage(ctx, func(keys []*vaultpb.Key) error {
@@ -179,7 +181,8 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 			} else if err != nil {
 				return err
 			}
-			kept = append(append(kept, r.tangRights(k)...), r.about(k, rights)...)
+			kept = append(kept, r.tangRights(k)...)
+			kept = r.appendLines(kept, k, rights)
 			if r.by == "key" && len(kept) >= 10*pageSize {
 				if err := flush(); err != nil {
 					return err
@@ -198,6 +201,9 @@ func (r *review) list(ctx context.Context, out *cli.Listing) error {
 	}
 	if err := flush(); err != nil {
 		return err
+	}
+	if r.unknown > 0 {
+		r.missed("whether %d more permissions were used; they are left out, and show as unknown without --unused", r.unknown)
 	}
 	if hidden > 0 {
 		r.missed("the rights on %d of the keys: %s does not oversee them", hidden, r.Caller)
@@ -268,6 +274,9 @@ func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules
 		return holders, nil
 	}
 	reply, err := r.client.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: string(d.Action), Path: k.GetName()})
+	for _, h := range reply.GetItems() {
+		completeOlderHolder(h)
+	}
 	if err == nil && r.allGrants {
 		r.makeRoom(len(reply.GetItems()))
 		r.holding[same] = reply.GetItems()
@@ -302,7 +311,7 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 			if _, there := lines[same]; !there {
 				line := right{Who: h.GetWho(), Kind: kind, May: h.GetMay(), Through: h.GetThrough(), Why: h.GetWhy(), Needs: needs, Rules: []string{}}
 				for _, g := range rules {
-					if namesRule(h, g.id) {
+					if slices.Contains(h.GetRules(), g.id) {
 						line.Rules = append(line.Rules, g.id+" ("+g.String()+")")
 					}
 				}
@@ -315,18 +324,10 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 	return all, nil
 }
 
-// namesRule reports whether a holder's right comes from the given grant, or is limited by the given deny. It compares whole clauses,
-// because a name or a context may contain an id.
-func namesRule(h *vaultpb.Holder, id string) bool {
-	return strings.HasPrefix(h.GetThrough(), "grant "+id) || h.GetWhy() == "deny "+id ||
-		slices.Contains(strings.Split(h.GetWhy(), "; "), "but for deny "+id)
-}
-
 // concerns reports whether a holder is who is asked about. Somebody of another authority may be in each of its groups.
 func (r *review) concerns(h *vaultpb.Holder) bool {
 	who, holder := fsm.Who(r.who), fsm.Who(h.GetWho())
-	_, grantee, _ := strings.Cut(h.GetThrough(), " to ")
-	return who == "" || holder == who || grantee == r.who ||
+	return who == "" || holder == who || h.GetGroup() == r.who ||
 		!who.IsGroup() && holder.IsGroup() && who.Authority() != "" && holder.Authority() == who.Authority()
 }
 
@@ -352,8 +353,9 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 	return needs, nil
 }
 
-// about completes the lines for one key.
-func (r *review) about(k *vaultpb.Key, rights []right) (all []right) {
+// appendLines completes the lines for one key, and appends those that the report shows.
+func (r *review) appendLines(all []right, k *vaultpb.Key, rights []right) []right {
+	uses := r.uses[k.GetName()]
 	for _, line := range rights {
 		line.Key, line.State, line.KeyKind, line.Used = k.GetName(), k.GetState(), advice.KindName(k), "unknown"
 		group, secret := fsm.Who(line.Who).IsGroup(), line.Kind == "use"
@@ -361,15 +363,18 @@ func (r *review) about(k *vaultpb.Key, rights []right) (all []right) {
 			r.missed("the people in %s: only their authority knows them", line.Who)
 		}
 		for _, verb := range line.Actions {
-			if u, used := r.uses[line.Key][[2]string{line.Who, "key." + verb}]; used {
+			if u, used := uses[[2]string{line.Who, "key." + verb}]; used {
 				line.Used, line.Count, line.LastUsed = "yes", line.Count+u.Count, later(line.LastUsed, &u.Last)
 			}
 		}
-		if line.Count == 0 && secret && r.allUses && !group {
+		if line.Count == 0 && secret && r.knowsUses(line.Key) && !group {
 			line.Used = "no"
 		}
-		if !r.unused || secret && line.Count == 0 && line.May != "no" {
+		switch {
+		case !r.unused, line.Used == "no" && line.May != "no":
 			all = append(all, line)
+		case line.Used == "unknown" && secret && line.May != "no":
+			r.unknown++
 		}
 	}
 	return all

@@ -1,5 +1,6 @@
 // Package report is conclave report: what auditors ask, answered from the cluster's API. It has the inventory of keys, the plan to move them to
-// post-quantum algorithms, the review of access, and the table of strengths that these and other reports judge algorithms by.
+// post-quantum algorithms, the review of access, the calendar, and the table of strengths that these and other reports
+// judge algorithms by.
 //
 // Invariants
 //

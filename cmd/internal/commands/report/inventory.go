@@ -40,7 +40,7 @@ type item struct {
 
 	LastUsed  *time.Time `json:"last_used"`
 	Certainty string     `json:"certainty"` // of LastUsed
-	UsedBy    []string   `json:"used_by"`   // by the usage logs
+	UsedBy    []string   `json:"used_by"`   // by the usage summaries
 	Uses      []usedBy   `json:"uses"`
 
 	Due     *time.Time `json:"due"` // the first of Dates
@@ -98,7 +98,7 @@ func inventoryCommand(env *cli.Env) *cobra.Command {
 		Long: `List the keys that you may read, followed by what the report could not cover. -o wide, --csv and -o json include many more
 fields than the table. --cyclonedx prints a cryptographic bill of materials, which marks the keys that a quantum computer could break.
 
-The last use refers to the private or secret key. The users of a key are taken from the nodes' usage logs. See conclave help reports.`,
+The last use refers to the private or secret key. The users of a key are taken from the nodes' usage summaries. See conclave help reports.`,
 		Example: "  conclave report inventory --due 30d\n  conclave report inventory --algorithm rsa-2048\n" +
 			"  conclave report inventory --csv > keys.csv\n  conclave report inventory --cyclonedx > keys.cdx.json",
 	}
@@ -250,7 +250,7 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 		return "only fetches: the key is handed out to KMIP clients, which use it outside"
 	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil || v.GetOrigin() == "imported" }):
 		return "only uses in the cluster: the key is also known outside"
-	case !s.allUses || fsm.KeyName(k.GetName()).Own():
+	case !s.knowsUses(k.GetName()) || fsm.KeyName(k.GetName()).Own():
 		return fmt.Sprintf("by the catalog, which hears of a use up to %.0f minutes late", fsm.LastUseWithin.Minutes())
 	case last != nil && last.After(*s.UsesSince):
 		return "by the usage logs of all nodes"

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/progress"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -38,13 +39,14 @@ type survey struct {
 	keysOnly bool // the report shows no grants, tokens or uses, so they are not read
 
 	client    *client.Client
-	progress  cli.Progress // of the usage logs, then of the keys
+	progress  cli.Progress // of the uses, then of the keys
 	grants    map[fsm.Scope][]grant
 	allGrants bool                            // the caller sees every grant
 	tokens    map[string][]string             // by the key that they are limited to
 	issuers   map[string]*vaultpb.Issuer      // by their keys
 	uses      map[string]map[[2]string]usedBy // by key, then by who and action
-	allUses   bool                            // the usage logs of all nodes were read, for the whole time
+	allUses   bool                            // no gap may hide uses of every private or secret key
+	gapKeys   map[string]bool                 // the keys that have a gap of their own
 	master    master
 	basis
 }
@@ -57,8 +59,11 @@ type basis struct {
 	FromIndex uint64     `json:"from_index"` // pages are read one after the other, from states between these two
 	ToIndex   uint64     `json:"to_index"`
 	Keys      int        `json:"keys_read"`
-	UsesSince *time.Time `json:"uses_since"` // null: the usage logs were not read
+	UsesSince *time.Time `json:"uses_since"` // null: the uses were not read
 	NotSeen   []string   `json:"not_seen"`
+
+	Gaps         []cli.Object `json:"gaps"`          // in the record of uses
+	CountedSince *time.Time   `json:"counted_since"` // set if counts include uses before UsesSince
 }
 
 // grant is a grant or a deny.
@@ -81,8 +86,8 @@ func newSurvey(env *cli.Env, c *cobra.Command) *survey {
 	cli.KeyFilterFlags(env, c, &s.keys)
 	c.Flags().Lookup("algorithm").Usage = "only keys with these algorithms or algorithm families: rsa-2048 includes rsa-2048-oaep, " +
 		"and rsa includes all sizes"
-	cli.SpanFlag(c, &s.since, "since", "how far back to search the usage logs for users of the keys; 0 skips the logs")
-	cli.SpanFlag(c, &s.patience, "patience", "time limit for reading the usage logs; the report says if it was reached")
+	cli.SpanFlag(c, &s.since, "since", "how far back to look for users of the keys; 0 skips that")
+	cli.SpanFlag(c, &s.patience, "patience", "time limit for reading who used the keys; the report says if it was reached")
 	return s
 }
 
@@ -96,6 +101,7 @@ func (s *survey) run(ctx context.Context, env *cli.Env, report func() error) (er
 	}
 	defer s.client.Close()
 	s.At, s.NotSeen = time.Now().UTC().Truncate(time.Second), []string{}
+	s.Gaps = []cli.Object{}
 	s.progress = cli.NewProgress(env, "sums of uses")
 	defer func() { s.progress.Erase() }()
 	reads := []func(context.Context) error{s.readCaller, s.readGrants, s.readTokens, s.readIssuers, s.readUses}
@@ -232,7 +238,7 @@ func (s *survey) readTokens(ctx context.Context) error {
 	return nil
 }
 
-// readUses sums up the usage logs. A report without them is still worth having, so whatever is in the way is noted, and is no error.
+// readUses reads who used the keys. A report without that is still worth having, so whatever is in the way is noted, and is no error.
 func (s *survey) readUses(ctx context.Context) error {
 	s.uses = map[string]map[[2]string]usedBy{}
 	if s.since == 0 {
@@ -242,30 +248,47 @@ func (s *survey) readUses(ctx context.Context) error {
 	s.UsesSince = new(s.At.Add(-s.since))
 	bounded, cancel := context.WithTimeout(progress.With(ctx, nil), s.patience)
 	defer cancel()
-	gaps, sums := len(s.NotSeen), 0
-	for page, err := range client.Pages(bounded, s.client.ReplayUses, &vaultpb.ReplayUsesRequest{Since: timestamppb.New(*s.UsesSince)}, func(q *vaultpb.ReplayUsesRequest, t string) { q.PageToken = t }) {
+	coverage := &vaultpb.ReplayUsesReply{}
+	defer s.noteGaps(coverage)
+	sums := 0
+	query := &vaultpb.ReplayUsesRequest{Since: timestamppb.New(*s.UsesSince), Prefix: s.keys.GetPrefix()}
+	next := func(q *vaultpb.ReplayUsesRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(bounded, s.client.ReplayUses, query, next) {
 		if err != nil {
 			if end, _ := bounded.Deadline(); !time.Now().Before(end) {
-				err = errors.New("reading took too long, and the latest uses come last; give a shorter --since, or more --patience")
+				err = errors.New("reading took too long; give a shorter --since, or more --patience")
 			}
 			s.missed("who used the keys, all or some: %v", err)
 			return ctx.Err()
 		}
-		for _, n := range page.GetUnanswered() {
-			s.missed("uses on node %s: %s", n.GetNode(), n.GetError())
-		}
+		incident.AddCoverage(coverage, page)
 		for _, sum := range page.GetItems() {
 			sums += s.addUse(sum)
 		}
 		s.progress.Add(len(page.GetItems()))
 		if sums > maxKept && page.GetNextPageToken() != "" {
-			s.missed("the latest uses: there are more than %d different ones; give a shorter --since, or a --prefix", maxKept)
+			s.missed("some uses: there are more than %d different ones; give a shorter --since, or a --prefix", maxKept)
 			return nil
 		}
 	}
-	s.allUses = len(s.NotSeen) == gaps
+	s.allUses = !slices.ContainsFunc(coverage.GetGaps(), func(g *vaultpb.RecordGap) bool {
+		return g.GetKey() == "" && !g.GetBrief() && g.GetCause() != incident.CausePublic
+	})
 	return nil
 }
+
+func (s *survey) noteGaps(coverage *vaultpb.ReplayUsesReply) {
+	s.CountedSince = timeOf(coverage.GetCountedSince())
+	s.gapKeys = map[string]bool{}
+	for _, g := range coverage.GetGaps() {
+		s.missed("uses on %s: %s", incident.NodeOf(g), g.GetReason())
+		s.Gaps = append(s.Gaps, cli.Message(g.ProtoReflect()))
+		s.gapKeys[g.GetKey()] = true
+	}
+}
+
+// knowsUses reports whether the survey has every use of a private or secret key.
+func (s *survey) knowsUses(key string) bool { return s.allUses && !s.gapKeys[key] }
 
 // addUse returns how many sums it has added: 0 or 1.
 func (s *survey) addUse(sum *vaultpb.UseSum) int {

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
@@ -54,6 +56,8 @@ func (d *draftFlags) register(cmd *cobra.Command) {
 	f.StringVar(&d.values.DataDir, "data-dir", "", "`directory` for the node's data")
 	f.StringVar(&d.values.PINFile, "pin-file", "", "`file` for the PIN of the HSM token, outside the data directory")
 	f.StringVar(&d.values.BackupDir, "backup-dir", "", "`directory` for daily backups and the archive, outside the data directory")
+	f.StringVar(&d.values.TPM, "tpm", "", "`path` of a TPM 2.0 that seals the embedded token, usually /dev/tpmrm0")
+	f.StringVar(&d.values.ChatURLFile, "chat-url-file", "", "`file` with the URL of a chat webhook that gets the alerts")
 	f.StringVar(&d.values.Module, "pkcs11-module", "", "`path` of a PKCS #11 library, to use a device instead of the embedded token")
 	f.StringVar(&d.values.Token, "pkcs11-token", "", "`label` of the token on that device")
 	f.StringVar(&d.values.Seal, "seal", "", "seal `mode`: peers (if omitted), or for a device ceremony or persistent")
@@ -85,7 +89,7 @@ func (d *draftFlags) startCommand() string {
 func (d *draftFlags) load(cmd *cobra.Command) (config.Config, error) {
 	_, err := os.Lstat(d.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		err = d.write()
+		err = d.write(cmd.Context())
 	} else if err == nil {
 		err = d.matchesFile()
 	}
@@ -174,7 +178,7 @@ func sandboxException(dir string) string {
 	return ""
 }
 
-func (d *draftFlags) write() error {
+func (d *draftFlags) write(ctx context.Context) error {
 	if _, err := os.Stat(filepath.Dir(packagedConfig)); d.file == "" && errors.Is(err, fs.ErrNotExist) {
 		return cli.BadArgument("--config is needed, because there is no "+filepath.Dir(packagedConfig),
 			"install Conclave's package, or name a new settings file: --config node.yaml")
@@ -186,12 +190,31 @@ func (d *draftFlags) write() error {
 	if err := cmp.Or(canListen("--api", cfg.API.Endpoint()), canListen("--cluster", cfg.Cluster)); err != nil {
 		return err
 	}
+	if err := checkChatURL(ctx, d.values.ChatURLFile); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(filepath.Dir(d.path()), 0o700); err != nil {
 		return err
 	}
 	err = wholefile.Create(d.path(), text, 0o600)
 	d.written = err == nil
 	return err
+}
+
+// checkChatURL reads the file as the node will, because a node starts even if it cannot send its alerts.
+func checkChatURL(ctx context.Context, file string) error {
+	if file == "" {
+		return nil
+	}
+	if strings.Contains(file, "://") { // the error must not repeat it
+		return cli.BadArgument("--chat-url-file takes a file, because the URL is a secret", "save the URL in a file with mode 0600")
+	}
+	sink := &webhook.Sink{URLFile: file}
+	defer sink.Close()
+	if err := sink.Deliver(ctx, nil); err != nil { // without records it connects to nothing
+		return fmt.Errorf("--chat-url-file: %w", err)
+	}
+	return nil
 }
 
 // matchesFile refuses flags that would have no effect. It accepts those that wrote the file, so that a command can be repeated.
@@ -253,6 +276,14 @@ func (d *draftFlags) fillPaths(v *config.Draft) (err error) {
 	}
 	for path, fallback := range map[*string]string{&v.DataDir: data, &v.PINFile: pin, &v.BackupDir: backups} {
 		if *path, err = filepath.Abs(cmp.Or(*path, fallback)); err != nil {
+			return err
+		}
+	}
+	for _, path := range []*string{&v.TPM, &v.ChatURLFile} {
+		if *path == "" {
+			continue
+		}
+		if *path, err = filepath.Abs(*path); err != nil {
 			return err
 		}
 	}

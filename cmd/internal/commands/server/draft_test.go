@@ -26,6 +26,7 @@ func TestDraftedSettings(t *testing.T) {
 	load := func(flags ...string) (config.Config, error) {
 		var d draftFlags
 		cmd := &cobra.Command{}
+		cmd.SetContext(t.Context())
 		d.register(cmd)
 		base := []string{"--config", file, "--node", "null", "--api", free.Addrs[0], "--cluster", free.Addrs[1]}
 		must(t, cmd.ParseFlags(append(base, flags...)))
@@ -41,6 +42,9 @@ func TestDraftedSettings(t *testing.T) {
 		"node:":                            {"--node", "a\nb: c"},
 		`api.names: "vault:1"`:             {"--api-names", "vault:1"},
 		"hsm.pkcs11.module":                {"--pkcs11-token", "vault"},
+		"the URL is a secret":              {"--chat-url-file", "https://chat.example/x"},
+		"--chat-url-file: ":                {"--chat-url-file", filepath.Join(dir, "absent")},
+		"hsm.soft":                         {"--tpm", "tpm", "--pkcs11-module", "/m.so", "--pkcs11-token", "vault"},
 		"peers":                            {"--seal", "never"},
 		"not a directory":                  {"--backup-dir", filepath.Join(file, "b")},
 	} {

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"time"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/guide"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
 )
 
 // guideHelp is the paragraph on --guide in the help of recover and restore.
@@ -44,6 +47,10 @@ func (f *guideFlags) guide(cmd *cobra.Command, settings *draftFlags, reason stri
 // restoreSettings writes missing settings only for a guided restore. In single steps, a mistyped --config would start on a second node.
 func restoreSettings(cmd *cobra.Command, settings *draftFlags, guided bool) (cfg config.Config, err error) {
 	if guided {
+		// Once the backup is open, the restore and the operator add to the file. The same command must still resume.
+		if cfg, err = config.Load(settings.path()); err == nil && savedsettings.Kept(cfg.DataDir, time.Now()) != nil {
+			return loadOwn(cmd, settings.path())
+		}
 		if cfg, err = settings.load(cmd); err == nil {
 			settings.announce(cmd, cfg)
 		}

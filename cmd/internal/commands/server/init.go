@@ -25,6 +25,8 @@ func InitCommand() *cobra.Command {
 		Long: "Initialise a cluster. This creates the node's HSM token, a temporary CA that certifies the nodes until the cluster has a " +
 			"master key, the gossip key, and the first administrator's certificate, which is written to DIR. If the file named in hsm.pin " +
 			"does not exist, it is created with a random PIN. Then start the node. See: conclave help first-cluster\n\n" +
+			"For production, choose --datacenter, --pin-file, --backup-dir, --tpm and --chat-url-file now, because a later change " +
+			"needs a restart. See: conclave help production\n\n" +
 			draftHelp + "\n\n" +
 			"If the administrator's certificate expires before the cluster has a master key, stop the node and use --again to issue a new " +
 			"one. It becomes valid when the node starts. Once there is a master key, custodians appoint administrators with: " +

@@ -22,12 +22,14 @@ import (
 // JoinCommand is `conclave join`.
 func JoinCommand(env *cli.Env) *cobra.Command {
 	var settings draftFlags
+	var withSettings bool
 	cmd := &cobra.Command{
 		Use:   "join",
 		Short: "Add this machine to a cluster",
 		Long: "Ask for a join token, create the node's HSM token and PIN, and join the cluster. Then start the node. An administrator " +
 			"creates the token with: conclave node token NAME\n\n" +
-			"Paste the token at the prompt, or pass it on standard input.\n\n" + draftHelp,
+			"Paste the token at the prompt, or pass it on standard input.\n\n" + draftHelp + "\n\n" +
+			"For 90 days after a restore from a backup, the command also lists how this node's settings differ from the lost node's.",
 		Example: "  sudo -u conclave conclave join\n  conclave join --config n2.yaml --api 10.0.0.2 < n2.token",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 { // cobra's own error would repeat the token
@@ -36,15 +38,16 @@ func JoinCommand(env *cli.Env) *cobra.Command {
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return join(cmd, env, &settings) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return join(cmd, env, &settings, withSettings) },
 	}
 	settings.register(cmd)
 	settings.flags.BoolVar(&settings.values.Witness, "witness", false, "join as a witness, which votes and never uses a key")
 	cmd.Flags().AddFlagSet(settings.flags)
+	cmd.Flags().BoolVar(&withSettings, "restore-settings", false, "after a restore, add the lost node's settings to the settings file")
 	return cmd
 }
 
-func join(cmd *cobra.Command, env *cli.Env, settings *draftFlags) error {
+func join(cmd *cobra.Command, env *cli.Env, settings *draftFlags, withSettings bool) error {
 	t, err := readJoinToken(cmd.Context(), env)
 	if err != nil {
 		return err
@@ -65,6 +68,14 @@ func join(cmd *cobra.Command, env *cli.Env, settings *draftFlags) error {
 		return settings.discard(err)
 	}
 	settings.announce(cmd, cfg)
+	switch {
+	case joined.Saved != nil && withSettings:
+		cmd.PrintErrln(joined.Saved.Review(cfg, settings.path()))
+	case joined.Saved != nil:
+		cmd.PrintErrln(joined.Saved.Review(cfg, ""))
+	case withSettings:
+		cmd.PrintErrln("No settings were added, because the cluster has none from a recent restore. Compare the file with another node's.")
+	}
 	return env.PrintText(
 		cli.Object{
 			{Name: "node", Value: cfg.Node}, {Name: "cluster", Value: t.Cluster}, {Name: "config", Value: settings.path()},

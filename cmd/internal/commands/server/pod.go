@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
@@ -70,8 +71,11 @@ func undoFSGroup(dir string, log *slog.Logger) {
 func awaitCluster(ctx context.Context, cfg config.Config, log *slog.Logger) bool {
 	may := func() bool {
 		_, member := datadir.LoadMembership(cfg.DataDir) // Run explains any other error
-		_, absent := os.Stat(cfg.Join.TokenFile)
-		return !errors.Is(member, datadir.ErrNoCluster) || !errors.Is(absent, os.ErrNotExist)
+		if !errors.Is(member, datadir.ErrNoCluster) {
+			return true
+		}
+		_, absent := stall.Read(ctx, cfg.Join.TokenFile, os.Stat)
+		return ctx.Err() == nil && !errors.Is(absent, os.ErrNotExist)
 	}
 	if may() {
 		return true

@@ -20,7 +20,7 @@ import (
 func RestoreCommand(env *cli.Env) *cobra.Command {
 	var settings draftFlags
 	var reason, out string
-	var complete, rehearse, noIncrement bool
+	var complete, rehearse, noIncrement, withSettings bool
 	var answers, logs []string
 	var keys recovery.LogKeys
 	var guided guideFlags
@@ -35,7 +35,7 @@ key from a backup, use conclave wallet recover. To bring back a KMIP object in a
 
 ` + guideHelp + " " + draftHelp + `
 
-  conclave restore nightly.backup --config n1.yaml --reason "a fire" --guide recovery --admin dora --add-nodes n2,n3
+  conclave restore nightly.backup --config n1.yaml --restore-settings --reason "a fire" --guide recovery --admin dora --add-nodes n2,n3
 
 Without --guide, it does one step and lists the next ones:
 
@@ -46,7 +46,8 @@ Without --guide, it does one step and lists the next ones:
 
 Access that was revoked after the backup must stay revoked. A scheduled backup has a companion file, ending in ".restrictions", that
 records such changes. It is read automatically, so keep the two files together. Pass other sources with --log, in both steps: an
-export of the lifecycle log (conclave log export), or what is left of a node's data directory.
+export of the lifecycle log (conclave log export), the archive's directory, or what is left of a node's data directory. A log that
+ends before the backup is skipped.
 
 Keys and changes since a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
 and the cluster is then restored as it was when that file was written. A rehearsal reads neither file, unless you pass a copy with --log.
@@ -58,6 +59,10 @@ against the wallet's limits.
 
 The restore names the keys that are lost, and those that need a release even with --complete: wallets, and keys with a usage limit.
 It also lists the changes that are lost, and the access that the increment adds. It raises the feature level if the lost cluster had.
+
+Once the backup is open, the command lists how this node's settings differ from the lost node's. --restore-settings adds the seal
+mode, DNS names, KMIP and Tang ports and limits to the settings file, unless the file sets them. Directories, commands, devices and
+receivers are only listed.
 
 With --rehearse, nothing is restored. Run the same steps on a machine that is not a node, to check that the custodians can open the
 backup and that every key in it can be unwrapped. No key is used, the cluster keeps running, and its data on this machine is wiped
@@ -97,6 +102,9 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 				if errors.Is(err, backup.ErrBackup) {
 					return nil, kind.New(kind.NotVerified, err.Error(), nil)
 				}
+				if err == nil && withSettings {
+					r.SettingsFile = settings.path()
+				}
 				return r, err
 			}
 			if g != nil {
@@ -116,6 +124,9 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 				next := suggest.Args("restore BACKUP")
 				if rehearse {
 					next = next.With("--rehearse")
+				}
+				if cmd.Flags().Changed("log") { // the answers cover these files
+					next = next.With("--log FILE …")
 				}
 				var request epoch.Request
 				if request, err = r.Request(reason, complete, rehearse, out); err == nil {
@@ -143,7 +154,8 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "only check that every key in the backup can be unwrapped, without restoring")
 	cmd.Flags().BoolVar(&noIncrement, "no-increment", false, "restore the backup as it was saved, without the keys made after it")
 	listflag.LinesVar(cmd.Flags(), &logs, "log",
-		"`file` with the revocations made after the backup, or a copy of the data directory of a node that cannot run any more (repeatable)")
+		"`file` with the revocations made after the backup, an archive, a node's backup directory, "+
+			"or a copy of a lost node's data directory (repeatable)")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	listflag.LinesVar(cmd.Flags(), &keys.Files, "log-key",
 		"`file` with the log key of a data directory in --log; without it the custodians' answers open that log (repeatable)")
@@ -152,6 +164,8 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 			"only its file "+logkey.DepositFile+" is read")
 	cmd.Flags().StringVar(&keys.Out, "log-key-out", "", "new `file` for the log key of that node")
 	cmd.MarkFlagsRequiredTogether("log-key-of", "log-key-out")
+	cmd.Flags().BoolVar(&withSettings, "restore-settings", false, "add the lost node's settings from the backup to the settings file")
+	cmd.MarkFlagsMutuallyExclusive("restore-settings", "rehearse")
 	guided.register(cmd)
 	cmd.MarkFlagsMutuallyExclusive("guide", "rehearse")
 	return cmd

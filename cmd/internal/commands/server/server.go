@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/node"
@@ -67,7 +68,7 @@ func Command(version string) *cobra.Command {
 			if !awaitResume(ctx, log) || (wait && !awaitCluster(ctx, cfg, log)) {
 				return nil
 			}
-			return node.Run(ctx, cfg, version, log)
+			return node.Run(ctx, cfg, version, doctor.SelfCheck(cfg), log)
 		},
 	}
 	cmd.Flags().StringVar(&file, "config", "", "the node's configuration file (YAML)")

@@ -220,10 +220,11 @@ func without(some, others []string) []string {
 // wanted returns the addresses to add and to remove, sorted.
 func (l *listChange) wanted(e *cli.Env, has []string) (add, remove []string, err error) {
 	if len(l.files) == 0 {
-		if add, err = l.spelled(l.kind.Deny, listSource{"--add, item", l.add}); err != nil {
+		if add, err = l.spelled(l.kind.Deny, listSource{"--add, item", slices.Values(l.add)}); err != nil {
 			return nil, nil, err
 		}
-		if remove, err = l.spelled(false, listSource{"--remove, item", l.remove}); err == nil && len(without(add, remove)) != len(add) {
+		remove, err = l.spelled(false, listSource{"--remove, item", slices.Values(l.remove)})
+		if err == nil && len(without(add, remove)) != len(add) {
 			err = cli.BadArgument("--add and --remove name the same address", "")
 		}
 		if absent := without(remove, has); len(absent) > 0 { // a mistyped address would leave the intended one in the list

@@ -49,6 +49,9 @@ func effect(o cli.Object) any {
 	if memo := cli.TextOf(o.Get("memo")); memo != "" {
 		parts = append(parts, fmt.Sprintf("memo %q", memo))
 	}
+	if references := (cli.Look{}).Cell(o.Get("references")); references != cli.Empty {
+		parts = append(parts, "reference "+references)
+	}
 	if id := cli.TextOf(o.Get("withdrawal_id")); id != "" {
 		parts = append(parts, "withdrawal "+id)
 	}

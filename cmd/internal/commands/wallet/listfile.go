@@ -1,11 +1,12 @@
 package wallet
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"unicode"
@@ -17,10 +18,28 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet/anychain"
 )
 
-// listSource has the entries of one file or flag.
+// listSource has the entries of one file or flag. A file can have millions of blank or short entries, so they are never collected.
 type listSource struct {
 	where   string // precedes the number of an entry in an error
-	entries []string
+	entries iter.Seq[string]
+}
+
+// texts yields each entry without its comment and what surrounds it. A blank entry is empty.
+func (s listSource) texts(yield func(string) bool) {
+	for entry := range s.entries {
+		if !yield(bareEntry(entry)) {
+			return
+		}
+	}
+}
+
+func (s listSource) blank() bool {
+	for text := range s.texts {
+		if text != "" {
+			return false
+		}
+	}
+	return true
 }
 
 func readListFiles(e *cli.Env, names []string) (sources []listSource, _ error) {
@@ -29,26 +48,46 @@ func readListFiles(e *cli.Env, names []string) (sources []listSource, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		entries, unit := listEntries(textfile.Text(file))
-		if !slices.ContainsFunc(entries, func(entry string) bool { return bareEntry(entry) != "" }) { // as a failed download leaves it
+		entries, unit := listEntries(string(textfile.Text(file)))
+		source := listSource{name + ", " + unit, entries}
+		if source.blank() { // as a failed download leaves it
 			return nil, cli.BadArgument(name+" has no address; to empty a list, name its addresses with --remove", "")
 		}
-		sources = append(sources, listSource{name + ", " + unit, entries})
+		sources = append(sources, source)
 	}
 	return sources, nil
 }
 
-// listEntries splits a text into the items of its JSON arrays, or else into its lines. An error names an entry by the unit.
-func listEntries(text []byte) (entries []string, unit string) {
-	for arrays := json.NewDecoder(bytes.NewReader(text)); ; {
-		var items []string
-		switch err := arrays.Decode(&items); {
-		case errors.Is(err, io.EOF):
-			return entries, "item"
+// listEntries yields the items of a text's JSON arrays, or else its lines. An error names an entry by the unit.
+func listEntries(text string) (entries iter.Seq[string], unit string) {
+	if eachJSONItem(text, func(string) bool { return true }) {
+		return func(yield func(string) bool) { eachJSONItem(text, yield) }, "item"
+	}
+	lines := strings.ReplaceAll(text, "\r", "\n")
+	return func(yield func(string) bool) { strings.SplitSeq(lines, "\n")(yield) }, "line" // SplitSeq's own iterator runs only once
+}
+
+// eachJSONItem yields the strings in a sequence of JSON arrays, and reports whether it has read the whole text as such.
+func eachJSONItem(text string, yield func(string) bool) (whole bool) {
+	arrays := json.NewDecoder(strings.NewReader(strings.Trim(text, " \t\r\n"))) // the decoder would buffer that space
+	for {
+		switch start, err := arrays.Token(); {
 		case err != nil:
-			return strings.Split(strings.ReplaceAll(string(text), "\r", "\n"), "\n"), "line"
+			return errors.Is(err, io.EOF)
+		case start == nil: // null is an empty array
+			continue
+		case start != json.Delim('['):
+			return false
 		}
-		entries = append(entries, items...)
+		for arrays.More() {
+			var item string
+			if arrays.Decode(&item) != nil || !yield(item) {
+				return false
+			}
+		}
+		if _, err := arrays.Token(); err != nil {
+			return false
+		}
 	}
 }
 
@@ -64,23 +103,27 @@ func bareEntry(entry string) string {
 
 // spelled returns the distinct addresses as the cluster stores them. If the sources may mix chains, as sanctions do, it notes the valid
 // addresses of other chains in l.skipped.
-func (l *listChange) spelled(mixed bool, sources ...listSource) (all []string, _ error) {
+func (l *listChange) spelled(mixed bool, sources ...listSource) ([]string, error) {
+	all := map[string]bool{}
 	for _, source := range sources {
-		texts := make([]string, len(source.entries))
-		for i, entry := range source.entries {
-			texts[i] = bareEntry(entry)
-		}
-		ofAnyChain := anychain.Among(texts)
-		for i, text := range texts {
+		ofAnyChain := anychain.Among(source.texts)
+		number := 0
+		for text := range source.texts {
+			number++
+			if text == "" {
+				continue
+			}
 			switch address, err := wallet.ListedAddress(l.kind, text); {
-			case text == "":
 			case err == nil:
-				all = append(all, address)
+				all[address] = true
 			case mixed && ofAnyChain(text):
 				l.skipped = append(l.skipped, text)
 			default:
-				return nil, cli.BadArgument(fmt.Sprintf("%s %d: %v", source.where, i+1, err),
+				return nil, cli.BadArgument(fmt.Sprintf("%s %d: %v", source.where, number, err),
 					"one address on each line, without a header or other columns")
+			}
+			if len(all) > fsm.MaxListed {
+				return nil, cli.BadArgument(fmt.Sprintf("%s %d: a list holds at most %d addresses", source.where, number, fsm.MaxListed), "")
 			}
 		}
 	}
@@ -88,11 +131,7 @@ func (l *listChange) spelled(mixed bool, sources ...listSource) (all []string, _
 		return nil, cli.BadArgument(fmt.Sprintf("%s is %s, and none of the addresses fits it: %s", l.Name, l.kind, skippedNote(l.skipped)),
 			"check the list's chain, and give it the addresses of all assets at once")
 	}
-	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > fsm.MaxListed {
-		return nil, cli.BadArgument(fmt.Sprintf("there are %d addresses, and a list holds %d", len(all), fsm.MaxListed), "")
-	}
-	return all, nil
+	return slices.Sorted(maps.Keys(all)), nil
 }
 
 func skippedNote(addresses []string) string {

@@ -2,6 +2,7 @@ package wallet
 
 import (
 	"context"
+	"slices"
 
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -30,7 +31,7 @@ func PlanList(ctx context.Context, c *client.Client, about wallet.ListChange, ad
 	if addresses == nil {
 		return p, nil
 	}
-	all, err := p.change.spelled(p.change.kind.Deny, listSource{"address", addresses})
+	all, err := p.change.spelled(p.change.kind.Deny, listSource{"address", slices.Values(addresses)})
 	p.Add, p.Remove, p.Skipped = without(all, has), without(has, all), skippedNote(p.change.skipped)
 	return p, err
 }

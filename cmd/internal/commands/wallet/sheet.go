@@ -91,6 +91,12 @@ func sheetRows(t *vaultpb.SignedTransaction) (all []sheetRow) {
 		row.Entry, row.Amount, row.Asset, row.Address = "staked", d.GetAmount(), d.GetAsset(), d.GetTo()
 		all = append(all, row)
 	}
+	for _, address := range t.GetReferences() { // rows, because programs rely on the columns
+		row := base
+		row.Entry = "reference"
+		row.Address = address
+		all = append(all, row)
+	}
 	coins("change", t.GetChange())
 	if t.GetMaxFee() != "" {
 		base.Entry, base.Amount = "max_fee", t.GetMaxFee()

@@ -3,6 +3,7 @@ package narrate
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -22,6 +23,14 @@ func replayed(w io.Writer, r fsm.Replayed) {
 		say(w, "not fully applied again: %s: %s", change(e), why)
 	default:
 		say(w, "not applied again: %s: %s", change(e), why)
+	}
+}
+
+func lostChanges(w io.Writer, events []fsm.Event) {
+	listChanges(w, events, "warning: these changes are lost. Some may be an intruder's. Before you release keys, "+
+		"repeat those that restricted something")
+	if slices.ContainsFunc(events, func(e fsm.Event) bool { return e.Action == "certificate.issue" }) {
+		say(w, "a client whose renewal is lost can go back to its certificate and key that end in .previous: conclave help after-restore")
 	}
 }
 

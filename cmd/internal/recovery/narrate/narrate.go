@@ -42,8 +42,7 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.Raised:
 			say(w, "the feature level is raised to %d, which the lost cluster had reached", e.Level)
 		case recovery.LostChanges:
-			listChanges(w, e, "warning: these changes are lost. Some may be an intruder's. Before you release keys, "+
-				"repeat those that restricted something")
+			lostChanges(w, e)
 		case recovery.AddedAccess:
 			listChanges(w, e, "the restored cluster has these changes, which may add access. Undo any that an intruder made")
 		case recovery.AlertsLost:
@@ -67,6 +66,12 @@ func To(w io.Writer) recovery.Progress {
 			keysMissing(w, e)
 		case recovery.Outdated:
 			say(w, "warning: %s belongs to an earlier backup, and has no revocation that was made after this one", e.Path)
+		case recovery.OlderLog:
+			say(w, "%s ends before the backup, so it adds nothing and is skipped", quote.Line(e.Path))
+		case recovery.SettingsReviewed:
+			say(w, "%s", e.Review)
+		case recovery.SettingsUnreadable:
+			say(w, "warning: %v", e.Err)
 		case recovery.SetAside:
 			say(w, "%s was an earlier request, and is now %s", e.From, e.To)
 		case recovery.Dropped:

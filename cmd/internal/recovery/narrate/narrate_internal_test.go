@@ -16,3 +16,13 @@ func TestTheEntryThatPanicsIsNotToBeRepeated(t *testing.T) {
 		t.Errorf("the advice:\n%s", &out)
 	}
 }
+
+func TestALostCertificatePointsToThePreviousPair(t *testing.T) {
+	for action, want := range map[fsm.Action]bool{"certificate.issue": true, fsm.ActionSuspend: false} {
+		var out strings.Builder
+		To(&out)(recovery.LostChanges{{Action: action}})
+		if strings.Contains(out.String(), ".previous") != want {
+			t.Errorf("%s: %s", action, &out)
+		}
+	}
+}

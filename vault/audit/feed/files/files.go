@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 )
@@ -35,6 +36,10 @@ func (*Sink) Close() {}
 
 // Deliver implements feed.Sink.
 func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
+	return stall.Write(ctx, s.Path, func(*stall.Progress) error { return s.deliver(ctx, records) })
+}
+
+func (s *Sink) deliver(ctx context.Context, records []feed.Record) error {
 	for {
 		written, err := s.fill(records)
 		if records = records[written:]; err != nil || len(records) == 0 {

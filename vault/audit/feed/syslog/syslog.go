@@ -101,7 +101,7 @@ func (c *connection) drop() {
 }
 
 func (s *Sink) dial(ctx context.Context) (*connection, error) {
-	config, err := feed.TLS(s.ServerName, s.CA, s.Cert, s.Key)
+	config, err := feed.TLS(ctx, s.ServerName, s.CA, s.Cert, s.Key)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -55,7 +56,7 @@ type Sink struct {
 func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 	if s.transport == nil || time.Since(s.made) > renewEvery {
 		s.Close()
-		config, err := feed.TLS("", s.CA, s.Cert, s.Key)
+		config, err := feed.TLS(ctx, "", s.CA, s.Cert, s.Key)
 		if err != nil {
 			return err
 		}
@@ -63,11 +64,11 @@ func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 			TLSClientConfig: config, TLSHandshakeTimeout: requestTime, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: maxAnswer, DisableCompression: true,
 		}
 	}
-	to, err := s.target()
+	to, err := s.target(ctx)
 	if err != nil {
 		return err
 	}
-	header, err := s.header()
+	header, err := s.header(ctx)
 	if err != nil {
 		return err
 	}
@@ -127,10 +128,12 @@ func (s *Sink) Close() {
 	}
 }
 
-func (s *Sink) target() (*url.URL, error) {
+func readSecret(path string) ([]byte, error) { return wholefile.ReadPrivate(path, maxSecret) }
+
+func (s *Sink) target(ctx context.Context) (*url.URL, error) {
 	text, from := s.URL, "its url"
 	if s.URLFile != "" {
-		b, err := wholefile.ReadPrivate(s.URLFile, maxSecret)
+		b, err := stall.Read(ctx, s.URLFile, readSecret)
 		if err != nil {
 			return nil, fmt.Errorf("url_file: %w", err)
 		}
@@ -143,14 +146,14 @@ func (s *Sink) target() (*url.URL, error) {
 	return u, nil
 }
 
-func (s *Sink) header() (http.Header, error) {
+func (s *Sink) header(ctx context.Context) (http.Header, error) {
 	// With the key Idempotency-Key, net/http sends a request again that met a connection which the receiver had just closed. Without a value it is not sent.
 	h := http.Header{"User-Agent": {"conclave"}, "Idempotency-Key": nil}
 	h.Set("Content-Type", cmp.Or(s.Format.contentType, "application/json"))
 	if s.TokenFile == "" {
 		return h, nil
 	}
-	b, err := wholefile.ReadPrivate(s.TokenFile, maxSecret)
+	b, err := stall.Read(ctx, s.TokenFile, readSecret)
 	if err != nil {
 		return nil, fmt.Errorf("token_file: %w", err)
 	}

@@ -1,0 +1,171 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/alert"
+)
+
+// types runs a command as the officer. If it needs approval, two custodians approve it, and the officer repeats it.
+func (d *decade) types(why chore, command string) outcome {
+	d.t.Helper()
+	return d.typesWith(why, command, func(request string) { d.custodiansType(why, "request approve --yes "+request, "alice", "bob") })
+}
+
+func (d *decade) typesWith(why chore, command string, approve func(request string)) outcome {
+	d.t.Helper()
+	const needsApproval, mostRequests = 5, 3
+	for requests := 0; ; requests++ {
+		d.tally.typed(why, 1)
+		o := d.admin.run(d.t, append(strings.Fields(command), "--timeout", "2m")...)
+		if o.code == 0 {
+			return o
+		}
+		if o.code != needsApproval || requests == mostRequests {
+			d.t.Fatalf("%s\n%s%s", o, o.out, o.errors)
+		}
+		approve(d.admin.field(d.t, "items.0.id", "request", "list"))
+	}
+}
+
+func (d *decade) custodiansType(why chore, command string, names ...string) {
+	d.t.Helper()
+	for _, name := range names {
+		d.tally.typed(why, 1)
+		home := d.people[name].dir
+		person := caller{dir: home, env: map[string]string{"HOME": home}}
+		person.ok(d.t, append(strings.Fields(command), d.identityOf(name)...)...)
+	}
+}
+
+func (d *decade) identityOf(custodian string) []string {
+	return []string{"--identity", custodian + ".identity", "--passphrase-file", filepath.Join(d.secrets, "passphrase")}
+}
+
+type shownAlert struct{ Name, Node, What, Next string }
+
+// remedy returns what the officer does about an alert, or nil.
+func (d *decade) remedy(name string) func(shownAlert) {
+	return map[string]func(shownAlert){
+		"drills-overdue":      d.drill,
+		"reviews-overdue":     d.reviewGrants,
+		"clients-ending":      d.replaceFixedSecrets,
+		"kmip-clients-ending": d.replaceFixedSecrets,
+		"roots-ending":        d.replaceRoot,
+	}[name]
+}
+
+// alerts returns the warnings, and the one notice that asks for work.
+func (d *decade) alerts() (all []shownAlert) {
+	observer := d.connect("admin")
+	defer func() { _ = observer.Close() }()
+	withNotices := metadata.AppendToOutgoingContext(d.t.Context(), alert.NoticesHeader, "1")
+	status, err := observer.Status(withNotices, &vaultpb.StatusRequest{SkipDigests: true})
+	d.desk.must(err)
+	for _, a := range status.GetAlerts() {
+		ofThisMachine := a.GetName() == "disk-slow"
+		// The notice stays for the intermediates, until their renewals have moved them to the new root.
+		needsRoot := a.GetName() == "roots-ending" && strings.Contains(a.GetWhat(), "pki/root")
+		if !ofThisMachine && (a.GetSeverity() != alert.Notice || needsRoot) {
+			all = append(all, shownAlert{a.GetName(), a.GetNode(), a.GetWhat(), a.GetNext()})
+		}
+	}
+	return all
+}
+
+// lasting returns those of the alerts that stay for a further quarter of an hour. To a node, a step of the clocks is a pause in which
+// it lost its leader and missed every date, so it raises alerts that it clears at its next checks.
+func (d *decade) lasting(alerts []shownAlert) []shownAlert {
+	const oneCheck = 6 * time.Second
+	cleared := func(context.Context) error {
+		shown := d.alerts()
+		alerts = slices.DeleteFunc(alerts, func(a shownAlert) bool {
+			return !slices.ContainsFunc(shown, func(b shownAlert) bool { return a.Name == b.Name && a.Node == b.Node })
+		})
+		if len(alerts) > 0 {
+			return needlessWarning
+		}
+		return nil
+	}
+	for steps := 0; len(alerts) > 0 && steps < 3; steps++ {
+		d.pass(5 * time.Minute)
+		if harness.Poll(d.t.Context(), oneCheck, "clearing", cleared) == nil {
+			break
+		}
+	}
+	return alerts
+}
+
+// pauseAlerts follow most steps. Waiting for them to clear takes seconds, so only every tenth round does.
+var pauseAlerts = []string{
+	"node-alone", "node-no-lease", "node-certificate-ending", "keys-not-backed-up", "backup-old", "logs-filling", "receiver-behind",
+}
+
+func (d *decade) attendToAlerts() {
+	alerts := d.alerts()
+	if d.round%10 != 0 && !d.over {
+		alerts = slices.DeleteFunc(alerts, func(a shownAlert) bool { return slices.Contains(pauseAlerts, a.Name) })
+	}
+	for _, a := range alerts {
+		if remedy := d.remedy(a.Name); remedy != nil {
+			d.tally.log(a.Name + ": " + a.What)
+			d.tally.count("alerts: "+a.Name, 1)
+			remedy(a)
+		}
+	}
+	for _, a := range d.lasting(alerts) {
+		d.tally.outcome(a.Name, fmt.Errorf("%w: %s", needlessWarning, a.What))
+	}
+}
+
+type listedItem struct{ ID, Name string }
+
+func (d *decade) lists(why chore, command string) []listedItem {
+	var list struct{ Items []listedItem }
+	d.types(why, strings.TrimPrefix(command, "conclave ")+" -o json").decode(d.t, &list)
+	return list.Items
+}
+
+func (d *decade) drill(shownAlert) { d.custodiansType(drilling, "ceremony drill", custodians...) }
+
+func (d *decade) reviewGrants(a shownAlert) {
+	command := "review confirm"
+	for _, grant := range d.lists(reviewing, a.Next) {
+		command += " " + grant.ID
+	}
+	d.types(reviewing, command)
+}
+
+// replaceFixedSecrets serves the two clients that cannot renew their own credentials, and no other.
+func (d *decade) replaceFixedSecrets(a shownAlert) {
+	for _, ending := range d.lists(fixedSecrets, "report calendar --within 60d --alert "+a.Name) {
+		switch name := filepath.Base(ending.Name); name {
+		case "mariadb":
+			d.desk.must(os.Remove(filepath.Join(d.desk.dir, "mariadb", "mariadb.cnf")))
+			d.types(fixedSecrets, addMariaDB)
+			d.types(fixedSecrets, "token revoke --yes --reason replaced "+ending.ID)
+		case "filer":
+			d.desk.must(os.RemoveAll(filepath.Join(d.desk.dir, name)))
+			d.types(fixedSecrets, addAppliance)
+			d.types(fixedSecrets, "client-cert revoke --yes --reason replaced --role user --name filer --serial "+ending.ID)
+		default:
+			d.tally.outcome(name, fmt.Errorf("%w: %s", needlessWarning, a.What))
+		}
+	}
+}
+
+// replaceRoot leaves the distribution to the verifiers' timers, and the intermediates to their automatic renewal.
+func (d *decade) replaceRoot(shownAlert) {
+	d.types(replacingRoot, "key rotate pki/root")
+	d.types(replacingRoot, "ca create pki/root --subject CN=Root2")
+}

@@ -1,0 +1,111 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/custodian"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/kind"
+)
+
+// set is a backup with its companion files.
+type set struct {
+	path string
+	recovery.Companions
+}
+
+// byState and byRestrictions use positions in the log, because names and clocks say only when a file was written.
+func byState(a, b set) int {
+	return cmp.Or(cmp.Compare(a.State.Epoch, b.State.Epoch), cmp.Compare(a.State.Log.Size, b.State.Log.Size),
+		byRestrictions(a, b), cmp.Compare(a.State.Index, b.State.Index))
+}
+
+func byRestrictions(a, b set) int {
+	return cmp.Or(cmp.Compare(a.State.Epoch, b.State.Epoch), cmp.Compare(a.Events, b.Events))
+}
+
+// verifyFurthest checks all backups in paths, and describes the one from which a restore loses least.
+func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *custodian.Holder) error {
+	files, err := backupsIn(env, paths)
+	if err != nil {
+		return err
+	}
+	var sets []set
+	for _, file := range files {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		c, err := recovery.Inspect(file, nil)
+		if err != nil {
+			env.Say("warning: %s is left out: %v", file, err)
+			continue
+		}
+		sets = append(sets, set{file, c})
+		if first := sets[0]; first.State.Cluster != c.State.Cluster {
+			return cli.BadArgument(fmt.Sprintf("%s and %s belong to different clusters", first.path, file), "pass the backups of one cluster")
+		}
+		env.Say("%s: epoch %d, %d events, up to %s", file, c.State.Epoch, c.State.Log.Size, plain.Stamp(c.Keys))
+	}
+	if len(sets) > 0 {
+		if err := verify(ctx, env, choose(env.Say, sets), who); err != nil {
+			return err
+		}
+	}
+	if failed := len(files) - len(sets); failed > 0 {
+		return kind.New(kind.NotVerified, fmt.Sprintf("%d of %d backups failed the check, and were not compared", failed, len(files)), nil)
+	}
+	return nil
+}
+
+// choose names the set with the latest state, and returns its backup.
+func choose(say func(string, ...any), sets []set) string { // any: as fmt takes them
+	best := slices.MaxFunc(sets, byState)
+	say("%s reaches furthest: restore this one", best.path)
+	if other := slices.MaxFunc(sets, byRestrictions); byRestrictions(other, best) > 0 {
+		say("warning: %s has later restrictions. Pass it to the restore with --log. If it is refused, restore %s instead, "+
+			"or repeat the restrictions by hand", other.Restrictions, other.path)
+	}
+	return best.path
+}
+
+// backupsIn replaces each directory with the backups at any depth below it, and each companion file with its backup.
+func backupsIn(env *cli.Env, paths []string) (files []string, err error) {
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		switch {
+		case path == standardStream || (err == nil && !info.IsDir() && !info.Mode().IsRegular()):
+			return nil, cli.BadArgument("a stream cannot be compared with other backups", "save it to a file")
+		case err != nil:
+			return nil, err
+		case !info.IsDir():
+			files = append(files, autobackup.BackupOf(filepath.Clean(path)))
+			continue
+		}
+		before := len(files)
+		err = fs.WalkDir(os.DirFS(path), ".", func(name string, entry fs.DirEntry, err error) error {
+			if err != nil { // such as lost+found
+				env.Say("warning: %s was not fully searched: %v", path, err)
+			} else if !entry.IsDir() && filepath.Ext(name) == ".backup" {
+				files = append(files, filepath.Join(path, name))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if len(files) == before {
+			return nil, fmt.Errorf("%s has no file that ends in .backup", path)
+		}
+	}
+	slices.Sort(files)
+	return slices.Compact(files), nil
+}

@@ -1,0 +1,161 @@
+package fsm
+
+import (
+	"cmp"
+	"iter"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+)
+
+// MaxCredentialCalls bounds one RecordCredentialUse.
+const MaxCredentialCalls = 4096
+
+// authorityPrefix begins the id under which the calls of all clients of an external CA are recorded.
+const authorityPrefix = "authority/"
+
+// CredentialUse says where and when a credential was presented, whether or not it had expired. It decides alerts, and never a
+// right. It is apart from the credential's record, because nodes forget their cached decisions when that record changes.
+type CredentialUse struct {
+	ID       string          `cbor:"1,keyasint,omitempty" level:"5"` // see State.UseID
+	Machines []ClientMachine `cbor:"2,keyasint,omitempty" level:"5"` // the latest MaxClientAddresses, most recent first
+	// Margin is the most time that a token had left when it renewed itself; zero: it never has.
+	Margin time.Duration `cbor:"3,keyasint,omitempty" level:"5"`
+}
+
+// ClientMachine is an address from which a credential was presented.
+type ClientMachine struct {
+	Address string        `cbor:"1,keyasint,omitempty" level:"5"` // empty: the connection had no IP address
+	First   Time          `cbor:"2,keyasint,omitempty" level:"5"`
+	Last    Time          `cbor:"3,keyasint,omitempty" level:"5"`
+	Pause   time.Duration `cbor:"4,keyasint,omitempty" level:"5"` // the longest between two reported calls
+}
+
+// Last returns the latest reported call; zero: there is none.
+func (u CredentialUse) Last() Time {
+	if len(u.Machines) == 0 {
+		return 0
+	}
+	return u.Machines[0].Last
+}
+
+// Machine returns the calls from an address; the zero value: there are none.
+func (u CredentialUse) Machine(address string) ClientMachine {
+	for _, m := range u.Machines {
+		if m.Address == address {
+			return m
+		}
+	}
+	return ClientMachine{}
+}
+
+// CredentialUse returns what is recorded under an id.
+func (s *State) CredentialUse(id string) CredentialUse {
+	u, _ := deref(s.credentialUses.Get(id))
+	u.ID = id
+	return u
+}
+
+// RecordsUseOf reports whether calls have been recorded since the credential was issued.
+func (s *State) RecordsUseOf(c *Certificate) bool {
+	return s.FeatureLevel() >= FinishedLevel && !c.NotBefore.Before(max(s.ledger.WritesSince, s.cluster.Unaccounted))
+}
+
+// Credentials yields the certificates and tokens, without those of logins. The records must not be modified.
+func (s *State) Credentials() iter.Seq[*Certificate] {
+	return func(yield func(*Certificate) bool) {
+		s.certificates.Scan(func(_ string, c *Certificate) bool { return c.ofLogin() || yield(c) })
+	}
+}
+
+// ofLogin reports whether it is a session or a child token, which its holder replaces by logging in again.
+func (c Certificate) ofLogin() bool {
+	return c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
+}
+
+// UseID returns the id under which a caller's calls are recorded, or "". A child token counts as its parent.
+func (s *State) UseID(who Actor, shown Credential) string {
+	c, recorded := s.Certificate(shown)
+	id := ""
+	if a := s.Foreign().Vouching(who); a != nil {
+		id = a.UseID()
+	} else if recorded && c.Token != nil {
+		id = cmp.Or(c.Token.Parent, c.Serial)
+	} else if recorded {
+		id = c.Serial
+	}
+	if !s.watches(id) {
+		return ""
+	}
+	return id
+}
+
+// UseID returns the id under which the calls of the CA's clients are recorded.
+func (a *ForeignAuthority) UseID() string { return authorityPrefix + a.Name }
+
+func (s *State) watches(id string) bool {
+	if name, is := strings.CutPrefix(id, authorityPrefix); is {
+		a := s.Foreign().Authority(name)
+		return a != nil && a.Provider == nil
+	}
+	c := s.CertificateRecord(id)
+	return c != nil && c.RevokedAt == 0 && !c.ofLogin()
+}
+
+// RecordCredentialUse is a node's report of the credentials that it was shown.
+type RecordCredentialUse struct {
+	Calls []CredentialCall `cbor:"1,keyasint,omitempty" level:"5"`
+}
+
+// CredentialCall is one call in such a report.
+type CredentialCall struct {
+	ID      string `cbor:"1,keyasint,omitempty" level:"5"`
+	Address string `cbor:"2,keyasint,omitempty" level:"5"`
+	At      Time   `cbor:"3,keyasint,omitempty" level:"5"`
+}
+
+func (RecordCredentialUse) by(s *State, from NodeID) bool { return s.usesKeys(from) }
+
+func (c RecordCredentialUse) apply(x *execution) error {
+	if len(c.Calls) > MaxCredentialCalls {
+		return invalid("an entry may record at most %d calls, not %d", MaxCredentialCalls, len(c.Calls))
+	}
+	for _, call := range c.Calls {
+		if a, err := netip.ParseAddr(call.Address); call.Address != "" && (err != nil || a.Zone() != "") {
+			return invalid("%q is not an IP address", clip(call.Address))
+		}
+	}
+	for _, call := range c.Calls {
+		if call.At > 0 && x.state.watches(call.ID) {
+			u := x.state.CredentialUse(call.ID).with(call.Address, min(call.At, x.state.now))
+			x.state.credentialUses.Set(u.ID, &u)
+		}
+	}
+	return nil
+}
+
+// with adds a call. Reports can arrive twice, and out of order.
+func (u CredentialUse) with(address string, at Time) CredentialUse {
+	m := ClientMachine{Address: address, First: at, Last: at}
+	if old := u.Machine(address); !old.Last.IsZero() {
+		m.First = min(old.First, at)
+		m.Last = max(old.Last, at)
+		m.Pause = max(old.Pause, at.Sub(old.Last))
+	}
+	all := slices.DeleteFunc(slices.Clone(u.Machines), func(other ClientMachine) bool { return other.Address == address })
+	all = append(all, m)
+	slices.SortStableFunc(all, func(a, b ClientMachine) int { return cmp.Compare(b.Last, a.Last) })
+	u.Machines = all[:min(len(all), MaxClientAddresses)]
+	return u
+}
+
+// noteRenewal records how early a token renews itself. It is called before the token gets its new date.
+func (x *execution) noteRenewal(token Certificate) {
+	if x.state.FeatureLevel() < FinishedLevel || x.entry.Credential.Serial != token.Serial || token.ofLogin() {
+		return
+	}
+	u := x.state.CredentialUse(token.Serial)
+	u.Margin = max(u.Margin, token.End().Sub(x.state.now), time.Second)
+	x.state.credentialUses.Set(u.ID, &u)
+}

@@ -1,0 +1,124 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+)
+
+// FinishedLevel is the feature level from which a version can be finished. See "Dependants, sign-offs and the schedule" in
+// DESIGN.md.
+const FinishedLevel = 5
+
+// Statement is what says that no data needs a version. The API shows the values.
+type Statement string
+
+// The statements.
+const (
+	BySignOff      Statement = "sign-off"
+	ByDataLifetime Statement = "data-lifetime"
+	ByExpiry       Statement = "expiry" // of the last token or certificate of an issuer's version
+)
+
+// Finish says from when no data needs a version. The zero value means that nothing says so.
+type Finish struct {
+	By Statement
+	At Time
+}
+
+// Reached reports whether the version is finished at the given time.
+func (f Finish) Reached(now Time) bool { return f.By != "" && !f.At.After(now) }
+
+// Finish returns when a version is finished, if nobody intervenes. Idleness plays no part in it.
+func (s Schedule) Finish(k *Key, v *KeyVersion) Finish {
+	return s.finishIn(s.state.Classes().Record(k.Class), k, v)
+}
+
+func (s Schedule) finishIn(class *Class, k *Key, v *KeyVersion) Finish {
+	return k.finish(class, v, max(s.state.ledger.WritesSince, s.state.cluster.Unaccounted))
+}
+
+// finish is Schedule.Finish for a cluster that has recorded all writes since the given time.
+func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
+	var f Finish
+	if v.Version >= k.Primary || v.State >= StateDestroying {
+		return f
+	}
+	switch {
+	case v.Spared:
+	case !v.IssuedUntil.IsZero():
+		f = Finish{ByExpiry, v.IssuedUntil}
+	case class != nil && class.DataLifetime != 0 && k.ShowsWrites(v):
+		f = Finish{ByDataLifetime, max(k.lastWrite(v), recordedSince).Add(class.DataLifetime)}
+	}
+	if v.SignedOff() && !f.Reached(v.SignOff.At) {
+		f = Finish{BySignOff, v.SignOff.At}
+	}
+	return f
+}
+
+// ShowsWrites reports whether nobody can protect data with a version without calling the cluster.
+func (k *Key) ShowsWrites(v *KeyVersion) bool {
+	a := k.Algorithm
+	publicEncryption := strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-") || strings.HasPrefix(a, "ecdh-")
+	exported := v.Dates != nil && !v.Dates.ExportedAt.IsZero()
+	return k.Kind().DataLifetime && !publicEncryption && !exported && !v.Imported && v.State != StatePreActive
+}
+
+// lastWrite returns the later of a version's replacement and its last reported write.
+func (k *Key) lastWrite(v *KeyVersion) Time {
+	last := max(v.ActivatedAt, v.WrittenAt)
+	for i := int(v.Version); i < len(k.Versions); i++ {
+		if replaced := k.Versions[i].ActivatedAt; !replaced.IsZero() {
+			return max(last, replaced)
+		}
+	}
+	return last
+}
+
+// makePrimary replaces the primary version in a key that the caller stores. An ordinary rotation stores no date, because the
+// next version's activation has it, and a key without further fields takes less memory.
+func (k *Key) makePrimary(x *execution, next Version) {
+	was := k.VersionRecord(k.Primary)
+	k.Primary = next
+	if was == nil || x.state.FeatureLevel() < FinishedLevel || k.lastWrite(was) == x.state.now {
+		return
+	}
+	k.Versions = slices.Clone(k.Versions)
+	k.Versions[was.Version-1].WrittenAt = x.state.now
+}
+
+// noteNeed applies what a node's report says against a version being finished.
+func (k *Key) noteNeed(x *execution, used UsedVersion) {
+	v, _ := k.Version(used.Version)
+	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" { // an issuer signs status
+		k.Versions = slices.Clone(k.Versions)
+		k.Versions[v.Version-1].WrittenAt = written
+		x.state.setKey(*k) // without a new revision, or a writer could make every update of the key fail
+	}
+	switch {
+	case !v.SignedOff():
+	case used.Asked:
+		k.withdrawSignOff(x, v.Version, WithdrawnAsked, "a caller with the right asked for it")
+	case used.At.After(v.SignOff.At):
+		k.withdrawSignOff(x, v.Version, WithdrawnUsed, "it was used")
+	}
+}
+
+// checkFinished refuses a command with IfFinished unless each of its versions is finished.
+func (c ChangeKey) checkFinished(x *execution, k *Key, fit []Version) error {
+	switch {
+	case !c.IfFinished:
+		return nil
+	case c.Action != ActionDeactivate && c.Action != ActionDestroy:
+		return invalid("only deactivate and destroy can depend on a version being finished, not %s", c.Action.Verb())
+	case c.OverrideInUse:
+		return invalid("a destruction cannot both override its callers and depend on the version being finished")
+	}
+	for _, n := range fit {
+		if !x.state.Schedule().Finish(k, k.VersionRecord(n)).Reached(x.state.now) {
+			return refuse(CodeState, "key %s version %d is not finished, so stored data may need it: "+
+				"see who used it (conclave key dependants)", k.Name, n)
+		}
+	}
+	return nil
+}

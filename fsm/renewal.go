@@ -1,0 +1,153 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+)
+
+// Renewed is the certificate that a node has signed under a standing order, for the material in the same ExecuteDue.
+type Renewed struct {
+	Issued Issued `cbor:"1,keyasint,omitzero"`
+	// Checked is the index of the state in which the leader found the owner's rights, which replicas cannot evaluate.
+	Checked uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+// CredentialsOf lists the certificates and API tokens with which an identity can call at a time.
+func (s *State) CredentialsOf(who Actor, at Time) (all []*Certificate) {
+	s.certificates.Scan(func(_ string, c *Certificate) bool {
+		if c.valid(at) && who.Is(s.cluster.ID, c.Role, c.Name) {
+			all = append(all, c)
+		}
+		return true
+	})
+	return all
+}
+
+// RenewalParent returns the parent's chain under which a key with a standing order is renewed next, or what prevents that.
+// It checks everything but the owner's grants.
+func (is Issuers) RenewalParent(k *Key, now Time) (Chain, error) {
+	s := is.state
+	r := k.Renewal
+	parent := s.KeyRecord(r.Parent)
+	switch why := is.renewalEnd(k); {
+	case why != "":
+		return Chain{}, refuse(CodeState, "%s", why)
+	case s.withheld(k):
+		return Chain{}, refuse(CodeState, "its key is suspended, locked down or held")
+	case parent == nil || parent.Destroyed():
+		return Chain{}, refuse(CodeState, "its parent is not a CA of this cluster")
+	case len(s.CredentialsOf(r.Owner, now)) == 0:
+		return Chain{}, refuse(CodeDenied, "the order's owner, %s, has no valid certificate or API token", WhoOf(r.Owner))
+	case len(k.Versions) >= MaxVersions || len(is.keptChains(k, now)) >= maxChains:
+		return Chain{}, refuse(CodeLimit, "its key has reached the limit of versions, or of versions with a certificate")
+	}
+	class := s.Classes().Record(k.Class)
+	if err := r.valid(class); err != nil {
+		return Chain{}, err
+	}
+	if parent.Renewal == nil { // so its end will be the same on the date
+		now = max(now, k.renewalDate(class))
+	}
+	until := now.Add(r.shortestLife(class))
+	own, _ := is.Of(k.Name).Chain(r.Version)
+	current, certified := is.Signing(parent.Name)
+	if !certified {
+		return Chain{}, refuse(CodeState, "its parent %s has no certificate", parent.Name)
+	}
+	if bytes.Equal(current.root(), own.root()) {
+		return current, is.certifies(parent, current, until)
+	}
+	// Verifiers may need years to trust a new root, so the CA stays under the old one for as long as it can.
+	for _, former := range slices.Backward(is.Of(parent.Name).Chains) {
+		if bytes.Equal(former.root(), own.root()) && is.certifies(parent, former, until) == nil {
+			return former, nil
+		}
+	}
+	if move := DeedOf(SetIssuer{}); len(s.Approvals().For(move, class)) > 0 {
+		return Chain{}, refuse(CodeDenied, "it would move under another root, which needs approval")
+	}
+	return current, is.certifies(parent, current, until)
+}
+
+// certifies returns nil if a version of a CA can, without a person, sign a CA certificate that lasts beyond a time.
+func (is Issuers) certifies(parent *Key, c Chain, until Time) error {
+	switch p := is.state.Permit(OpIssueCA, parent, *parent.VersionRecord(c.Version), ""); {
+	case !p.Allowed:
+		return refuse(p.Code, "its parent %s cannot sign: %s", parent.Name, p.Message)
+	case p.Approval:
+		return refuse(CodeDenied, "its parent %s needs approval for each signature", parent.Name)
+	case is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil:
+		return refuse(CodeState, "the chain of its parent %s is revoked or compromised", parent.Name)
+	case !is.End(parent, c).After(until):
+		return refuse(CodeState, "its parent %s ends too soon, on %s, and must be renewed first",
+			parent.Name, stamp(is.End(parent, c)))
+	}
+	return nil
+}
+
+// keptChains returns a copy of the chains that stay at a renewal. Those of withdrawn versions go only to make room.
+func (is Issuers) keptChains(k *Key, now Time) []Chain {
+	all := is.Of(k.Name).Chains
+	return slices.DeleteFunc(slices.Clone(all), func(c Chain) bool {
+		end := c.NotAfter
+		if len(all) >= maxChains-1 { // the last slot is for a manual replacement
+			end = earlier(k.VersionRecord(c.Version).IssuedUntil, end)
+		}
+		return c.Version != k.Renewal.Version && end.Add(RevocationMemory).Before(now)
+	})
+}
+
+// renew adds the successor, records its certificate at the parent, and installs its chain. One entry does all three, so a crash
+// leaves nothing half done, and no existing version can be certified in this way.
+func (c ExecuteDue) renew(x *execution, k Key) error {
+	issuers := x.state.Issuers()
+	above, err := issuers.RenewalParent(&k, x.state.now)
+	if err != nil {
+		return err
+	}
+	if c.Renewed == nil {
+		return invalid("a renewal needs a certificate")
+	}
+	order := *k.Renewal
+	parent, _ := x.state.Key(order.Parent)
+	class := x.state.Classes().Record(k.Class)
+	signed := c.Renewed.Issued
+	switch {
+	case x.state.restriction > c.Renewed.Checked || signed.Key != parent.Name || signed.Version != above.Version:
+		return refuse(CodeConflict, "the parent of %s, or the rights of the order's owner, may have changed: try again", k.Name)
+	case signed.Subject != sha256.Sum256(c.Material.PublicKey) || !bytes.Contains(signed.Certificate, c.Material.PublicKey):
+		return invalid("the certificate is not for the new version of key %s", k.Name)
+	case signed.Template != "" || max(len(above.Certificates), len(above.Above)) >= MaxChain:
+		return invalid("a renewal needs a CA certificate, in a chain of at most %d", MaxChain)
+	case signed.NotAfter.After(issuers.End(&parent, above)) || !signed.NotAfter.After(x.state.now.Add(order.shortestLife(class))):
+		return invalid("a certificate that expires on %s outlasts its parent, or is due at once", stamp(signed.NotAfter))
+	}
+	if err := cmp.Or(k.checkRotation(x, c.Material, origin{}), k.refuseTwin(c.Material)); err != nil {
+		return err
+	}
+	due := x.deed
+	x.deed = OpIssueCA.Deed()
+	err = signed.record(x, parent, *issuers.Of(parent.Name), order.Life)
+	x.deed = due
+	if err != nil {
+		return err
+	}
+	order.Successor = Version(len(k.Versions) + 1)
+	k.Renewal = &order
+	is := *issuers.Of(k.Name)
+	is.Chains = append(issuers.keptChains(&k, x.state.now), Chain{
+		Version: order.Successor, NotAfter: signed.NotAfter,
+		Certificates: slices.Concat([][]byte{signed.Certificate}, above.Certificates),
+		Above:        slices.Concat([]string{signed.ID()}, above.Above),
+	})
+	is.put(x)
+	detail := fmt.Sprintf("due_at=%s ordered_by=%s issued=%s", stamp(c.At), WhoOf(order.Owner), signed.ID())
+	k.publishSuccessor(x, c.Material, class.renewalWait(), detail)
+	return nil
+}
+
+// publishedAhead reports whether the schedule has added the version as a successor, and it has never been active.
+func (v *KeyVersion) publishedAhead() bool { return v.PublishFor != 0 && v.ActivatedAt.IsZero() }

@@ -1,0 +1,83 @@
+package fsm
+
+import (
+	"cmp"
+	"time"
+)
+
+const (
+	// defaultRenewalWait lets a verifier that fetches CRLs daily miss one fetch.
+	defaultRenewalWait = 2 * day
+	// longestRenewalMargin is how late a renewal may be before a certificate is cut short.
+	longestRenewalMargin = 30 * day
+	// overlappingVersions bounds the versions that have valid certificates at one time. It leaves room below maxChains.
+	overlappingVersions = 24
+)
+
+// renewalWait is how long a CA's successor publishes its CRL before it issues.
+func (c *Class) renewalWait() time.Duration { return cmp.Or(c.PublishBefore, defaultRenewalWait) }
+
+// service is for how long a renewed version can give certificates their longest lifetime.
+func (r *Renewal) service(c *Class) time.Duration {
+	return min(r.Life-c.renewalWait(), cmp.Or(c.OriginatorPeriod, r.Life)) - r.Longest
+}
+
+// shortestPeriod is the least time between two renewals with which the CA stays within overlappingVersions.
+func (r *Renewal) shortestPeriod(c *Class) time.Duration {
+	return max(c.renewalWait(), (r.Longest+RevocationMemory)/overlappingVersions)
+}
+
+func (r *Renewal) shortestService(c *Class) time.Duration { return 2 * r.shortestPeriod(c) }
+
+func (r *Renewal) margin(c *Class) time.Duration {
+	return min(longestRenewalMargin, max(r.service(c), 0)/4)
+}
+
+// lead is how long before a version's end its renewal is due.
+func (r *Renewal) lead(c *Class) time.Duration { return r.Longest + r.margin(c) + c.renewalWait() }
+
+// shortestLife is that of a certificate which would be due for renewal as soon as it takes over.
+func (r *Renewal) shortestLife(c *Class) time.Duration { return r.lead(c) + c.renewalWait() }
+
+// renewalDate is when the next renewal is due. It is zero without an order, while a successor waits, and if the key itself ends.
+func (k *Key) renewalDate(c *Class) Time {
+	r := k.Renewal
+	if r == nil {
+		return 0
+	}
+	if next, _ := k.Version(r.Successor); next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff).IsZero() {
+		return 0
+	}
+	v := k.VersionRecord(r.Version)
+	began := cmp.Or(v.ActivatedAt, v.CreatedAt)
+	end := r.NotAfter
+	if c.OriginatorPeriod != 0 {
+		end = min(end, began.Add(c.OriginatorPeriod))
+	}
+	if !k.end().IsZero() && !k.end().After(end) {
+		return 0
+	}
+	at := end.Add(-r.lead(c))
+	for _, period := range []time.Duration{k.RotateEvery, c.RotateEvery} {
+		if period != 0 {
+			at = min(at, began.Add(max(period, r.shortestPeriod(c))-c.renewalWait()))
+		}
+	}
+	return max(at, began, r.GivenAt)
+}
+
+// NextRenewal returns when a key's next renewal is due, or zero, and whether that is so near that an obstacle needs attention.
+func (s Schedule) NextRenewal(k *Key, now Time) (at Time, near bool) {
+	class := s.state.Classes().Record(k.Class)
+	at = k.renewalDate(class)
+	return at, !at.IsZero() && !at.After(now.Add(k.Renewal.margin(class)))
+}
+
+// renewalBlocked reports whether a renewal is near, and the state shows that it cannot happen.
+func (s Schedule) renewalBlocked(k *Key, now Time) bool {
+	if _, near := s.NextRenewal(k, now); !near {
+		return false
+	}
+	_, err := s.state.Issuers().RenewalParent(k, now)
+	return err != nil
+}

@@ -1,0 +1,299 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The actions that give and end a standing order.
+const (
+	ActionAutoRenew  Action = "key.auto-renew"
+	ActionEndRenewal Action = "key.end-renewal"
+)
+
+// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each certificate has the subject and
+// the constraints of the one before. See "Renewal of intermediate CAs" in DESIGN.md.
+type Renewal struct {
+	Owner   Actor         `cbor:"1,keyasint,omitempty"` // whose rights each renewal uses
+	GivenAt Time          `cbor:"2,keyasint,omitempty"`
+	Parent  KeyName       `cbor:"3,keyasint,omitempty"` // empty: an external CA
+	Life    time.Duration `cbor:"4,keyasint,omitempty"` // of each certificate, unless the parent ends earlier
+	// Successor is the version that the order has certified, until it takes over.
+	Successor Version `cbor:"5,keyasint,omitempty"`
+
+	// The rest is copied from the issuer's record, so that the schedule stays a function of a key and its class.
+	Version  Version       `cbor:"6,keyasint,omitempty"` // that issues
+	NotAfter Time          `cbor:"7,keyasint,omitempty"` // of its chain
+	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // lifetime that the CA must be able to give
+}
+
+// Renewing lists the keys that have a standing order, by name.
+func (is Issuers) Renewing() (keys []*Key) {
+	for _, name := range is.state.issuers.Keys() {
+		if k := is.state.KeyRecord(name); k != nil && k.Renewal != nil {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
+// ParentOf returns the CA of this cluster that has signed the first certificate of a chain, or "".
+func (is Issuers) ParentOf(c Chain) KeyName {
+	for _, id := range c.Above {
+		if above, has := is.state.issued.Get(id); has && bytes.Equal(above.Certificate, c.Certificates[0]) {
+			return above.Key
+		}
+	}
+	return ""
+}
+
+// SetRenewal gives a standing order in the caller's name, or takes over the one that the CA has.
+type SetRenewal struct {
+	Key  KeyName       `cbor:"1,keyasint,omitempty"`
+	Life time.Duration `cbor:"2,keyasint,omitempty"`
+}
+
+func (c SetRenewal) key() KeyName { return c.Key }
+
+// concerns asks for the rights that a manual renewal needs on this key. The right on the parent is checked at each signature.
+func (SetRenewal) concerns(_ *State, r *Resource) {
+	r.Also = []Action{ActionOf(RotateKey{}), OpIssueCA}
+}
+
+func (c SetRenewal) basis(s *State) any {
+	if s.KeyRecord(c.Key) == nil {
+		return nil
+	}
+	chain, _ := s.Issuers().Signing(c.Key)
+	return chain
+}
+
+func (c SetRenewal) apply(x *execution) error {
+	issuers := x.state.Issuers()
+	k, _, err := issuers.change(x, c.Key)
+	if err != nil {
+		return err
+	}
+	chain, _ := issuers.Signing(k.Name)
+	switch {
+	case !chain.NotAfter.After(x.state.now):
+		return refuse(CodeState, "key %s has no valid X.509 certificate to renew: give it one first (conclave ca create)", k.Name)
+	case len(chain.Certificates) == 1:
+		return invalid("%s is a root, and only people can replace a root in its verifiers: see conclave help ca", k.Name)
+	case k.NoRotation:
+		return k.errNoRotation()
+	}
+	was := k.Renewal
+	k.Renewal = &Renewal{
+		Owner: x.entry.Actor, GivenAt: x.state.now, Parent: issuers.ParentOf(chain), Life: c.Life,
+		Version: chain.Version, NotAfter: chain.NotAfter, Longest: issuers.longestNeeded(k.Name),
+	}
+	if why := issuers.renewalEnd(&k); why != "" {
+		return refuse(CodeState, "%s cannot renew itself, because %s: rotate its key, and have it certified (conclave ca create)",
+			k.Name, why)
+	}
+	if err := k.Renewal.valid(x.state.Classes().Record(k.Class)); err != nil {
+		return err
+	}
+	if was != nil && was.Owner == x.entry.Actor && was.Life == c.Life {
+		return nil
+	}
+	if err := x.demandAll(k.Class, []Action{x.deed.Action, ActionOf(RotateKey{})}); err != nil {
+		return err
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	if was != nil {
+		k.Renewal.Successor = was.Successor
+		k.logRenewalEnd(x, "another order has replaced it")
+	}
+	x.state.setKey(k)
+	x.emit(Event{
+		Subject: keySubject(k.Name), SubjectID: string(k.ID), To: "ordered",
+		Detail: fmt.Sprintf("parent=%s life=%s", k.Renewal.Parent, c.Life),
+	})
+	return nil
+}
+
+// AdmitsRenewal runs those checks of a standing order that need no key, so that they come before a new CA's name is taken.
+func (s *State) AdmitsRenewal(owner Actor, class string, life time.Duration) Result {
+	order := Renewal{Owner: owner, Life: life}
+	if err := order.valid(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
+		return refused(err, 0)
+	}
+	return s.Admits(SetRenewal{})
+}
+
+func (r *Renewal) valid(c *Class) error {
+	switch {
+	case r.Owner.Role() == RoleForeign:
+		return invalid("the cluster cannot tell when a user of an identity provider or an external CA has left: " +
+			"give the order with a certificate or an API token of this cluster")
+	case r.Life <= 0 || r.Life > MaxAuthorityLife:
+		return invalid("a CA certificate must last at most 30 years, not %s", r.Life)
+	case r.service(c) < r.shortestService(c):
+		needed := r.Longest + r.shortestService(c) + c.renewalWait()
+		return invalid("to renew itself, the CA needs a lifetime (--life) and an originator period of at least %d days, "+
+			"or templates with a shorter --max-life", (needed+day-1)/day)
+	}
+	return nil
+}
+
+// EndRenewal ends a standing order. It needs no approval, because it only takes a right away.
+type EndRenewal struct {
+	Key KeyName `cbor:"1,keyasint,omitempty"`
+}
+
+func (c EndRenewal) key() KeyName { return c.Key }
+
+func (c EndRenewal) apply(x *execution) error {
+	k, err := x.findKey(c.Key)
+	if err != nil || k.Renewal == nil {
+		return err
+	}
+	if err := k.openBarrier(x); err != nil {
+		return err
+	}
+	k.endRenewal(x, "")
+	return nil
+}
+
+func (c EndRenewal) replay(r *restore) Taken {
+	if k := r.livingKey(c.Key); k == nil || k.Renewal == nil {
+		return Taken{}
+	}
+	return r.repeat(keySubject(c.Key), c)
+}
+
+// endRenewal also takes the date from a waiting successor, which would otherwise put a revoked CA back into service.
+func (k Key) endRenewal(x *execution, reason string) {
+	if v, has := k.Version(k.Renewal.Successor); has && v.Dates != nil {
+		v.Dates = v.Dates.without(func(d *Dates) {
+			d.ActivateAt = 0
+			d.PutOff = 0
+		})
+		k.putVersion(x, v)
+	}
+	k.Renewal = nil
+	k.Revision = x.index
+	x.state.setKey(k)
+	k.logRenewalEnd(x, reason)
+}
+
+// logRenewalEnd emits an event with a command of its own, because a restore may lack the version that caused the end.
+func (k *Key) logRenewalEnd(x *execution, reason string) {
+	x.command = must(EncodeCommand(EndRenewal{Key: k.Name}))
+	x.state.restriction = x.index
+	x.emit(Event{
+		Action: ActionEndRenewal, Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "ordered", To: "ended",
+		Reason: reason, Command: x.command,
+	})
+	x.command = nil
+}
+
+// renewalEnd says why a key's order cannot stand, or returns "". The texts appear in events.
+func (is Issuers) renewalEnd(k *Key) string {
+	r := k.Renewal
+	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.CompromisedAt.After(r.GivenAt) }) {
+		return "a version of its key is compromised"
+	}
+	for _, n := range []Version{r.Version, cmp.Or(r.Successor, r.Version)} {
+		chain, _ := is.Of(k.Name).Chain(n)
+		switch v := k.VersionRecord(n); {
+		case v.State >= StateDeactivated:
+			return fmt.Sprintf("version %d is %s", n, v.State)
+		case is.RevokedAbove(chain) != nil:
+			return "a certificate in its chain is revoked"
+		case is.CompromisedAbove(chain) != nil || v.StolenTwin(is.state):
+			return "a key in its chain is compromised"
+		}
+	}
+	return ""
+}
+
+// followRenewals brings the orders up to date that the entry's command may have affected.
+func (x *execution) followRenewals() {
+	if x.state.FeatureLevel() < FinishedLevel {
+		return
+	}
+	all := false
+	switch c := x.entry.Command.(type) {
+	case RevokeIssued:
+		all = true
+	case ChangeKey:
+		all = c.meaning() == ActionCompromise
+		x.followRenewal(c.Name)
+	case ExecuteDue:
+		x.followRenewal(KeyName(c.Subject))
+	case SetIssuer, SetTemplate, DeleteTemplate, SetRenewal, UpdateKey, RotateKey, SetKeyClass:
+		x.followRenewal(KeyOf(c))
+	case RecordNodeUnsealed:
+		if c.Ceremony != "" && !c.Serving { // the whole cluster may have been sealed, and then it has signed no CRL
+			for _, k := range x.state.Issuers().Renewing() {
+				x.republish(x.state.now, []KeyName{k.Name})
+			}
+		}
+	}
+	if !all {
+		return
+	}
+	for _, k := range x.state.Issuers().Renewing() {
+		if why := x.state.Issuers().renewalEnd(k); why != "" && !x.alone {
+			k.endRenewal(x, why)
+		}
+	}
+}
+
+// followRenewal updates the order of a key, and then those of the CAs above it, whose dates depend on it.
+func (x *execution) followRenewal(name KeyName) {
+	issuers := x.state.Issuers()
+	set, _ := x.entry.Command.(SetIssuer)
+	for range MaxChain { // CAs can certify each other in a circle
+		if len(issuers.Of(name).Chains) == 0 {
+			return
+		}
+		k, _ := x.state.Key(name)
+		if k.Renewal == nil {
+			return
+		}
+		was := *k.Renewal
+		chain, _ := issuers.Signing(name)
+		k.Renewal = new(was)
+		k.Renewal.Version = chain.Version
+		k.Renewal.NotAfter = chain.NotAfter
+		k.Renewal.Longest = issuers.longestNeeded(name)
+		if chain.Version == was.Successor {
+			k.Renewal.Successor = 0
+		}
+		installed := set.Key == name && set.Chain != nil
+		switched := chain.Version != was.Version && chain.Version != was.Successor
+		external := was.Parent == "" && issuers.ParentOf(chain) == ""
+		switch why := issuers.renewalEnd(&k); {
+		case (installed || switched) && !external: // the owner has not agreed to its subject and constraints
+			k.endRenewal(x, "the CA was given another certificate")
+		case why != "" && !x.alone: // a restore replays the end from its own event
+			k.endRenewal(x, why)
+		case *k.Renewal != was:
+			k.Revision = x.index
+			x.state.setKey(k)
+		}
+		name = was.Parent
+	}
+}
+
+// longestNeeded is the longest lifetime that a CA's templates allow, or that a CA below it needs for its own renewal.
+func (is Issuers) longestNeeded(name KeyName) (longest time.Duration) {
+	for _, t := range is.Of(name).Templates {
+		longest = max(longest, t.MaxLife)
+	}
+	for _, below := range is.Renewing() {
+		if r := below.Renewal; r.Parent == name {
+			longest = max(longest, min(r.shortestLife(is.state.Classes().Record(below.Class)), r.Life))
+		}
+	}
+	return longest
+}

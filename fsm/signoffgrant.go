@@ -1,0 +1,57 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+)
+
+// A grant of ActionSignOff lets a job sign off without asking anyone, so the approvals to destroy are given once, for the grant.
+// The grant records them, because a key with other approvers can come into its scope later.
+
+func (r *Rule) givesSignOff() bool { return !r.Deny && r.Names(ActionSignOff.Deed()) }
+
+// has reports whether a key is in the scope.
+func (s Scope) has(k *Key) bool { return s == ScopeOfClass(k.Class) || s.Contains(Scope(k.Name)) }
+
+// classesIn returns the sorted names of the classes that a scope's keys have now.
+func (s *State) classesIn(scope Scope) []string {
+	if class, named := scope.Class(); named {
+		return []string{class}
+	}
+	found := map[string]bool{}
+	s.scanKeys(func(_ KeyName, k *Key) bool {
+		if scope.has(k) && !k.Name.Own() {
+			found[k.Class] = true
+		}
+		return true
+	})
+	return slices.Sorted(maps.Keys(found))
+}
+
+// demandForSignOff asks for the second factor and the approvals to destroy the keys of a grant of sign-off, and returns those
+// approvals. Other grants need none.
+func (g *Grant) demandForSignOff(x *execution) ([]Approval, error) {
+	if !g.givesSignOff() {
+		return nil, nil
+	}
+	rules := x.state.Approvals().For(ActionDestroy.Deed(), nil)
+	for _, name := range x.state.classesIn(g.Scope) {
+		class, _ := x.state.Classes().Get(name)
+		if err := class.demandFactor(x, ActionDestroy); err != nil {
+			return nil, err
+		}
+		rules = append(rules, x.state.Approvals().For(ActionDestroy.Deed(), &class)...)
+	}
+	var merged Needs
+	for _, rule := range slices.Concat(rules, g.Approved) {
+		merged.add("", rule)
+	}
+	return merged.Rules, x.need("a holder of sign-off decides alone which versions can be destroyed", merged.Rules...)
+}
+
+// BeyondGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
+func (as Approvals) BeyondGrant(g *Grant, k *Key) []Approval {
+	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {
+		return slices.ContainsFunc(g.Approved, func(given Approval) bool { return !given.lower(rule) })
+	})
+}

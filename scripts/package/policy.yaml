@@ -1,0 +1,68 @@
+# A first policy for a production cluster. Put in your own names, keep the
+# file in Git, and apply it as described in: conclave help production
+# For all fields, see: conclave help policy
+
+# Add the ID from "conclave status", so that no other cluster accepts the file.
+# cluster: ID
+
+# These classes rotate their keys without a person. They need feature level 5.
+classes:
+  # For data that you keep. A version encrypts for at most a year, and
+  # decrypts until you destroy it.
+  - name: stored
+    lease: leased
+    usage_log: durable
+    rotate_every: 90d
+    originator_period: 1y
+    # Destroying a version that was used this recently needs an override.
+    protect_in_use: 90d
+    min_destroy_wait: 30d
+
+  # Only for data that expires, such as sessions: OLD VERSIONS ARE DESTROYED.
+  # data_lifetime must cover the data, cached data keys and your backups of it.
+  - name: expiring
+    lease: leased
+    usage_log: durable
+    rotate_every: 30d
+    originator_period: 1y
+    data_lifetime: 90d
+    auto_destroy: 90d
+    protect_in_use: 30d
+    min_destroy_wait: 30d
+
+  # For signatures whose verifiers fetch the whole key set at least daily.
+  # A verifier that pins one public key would fail at the first rotation.
+  - name: signing
+    lease: leased
+    usage_log: durable
+    rotate_every: 90d
+    publish_before: 2d
+    originator_period: 1y
+    protect_in_use: 30d
+    min_destroy_wait: 30d
+
+# Each member needs a credential before you apply the file.
+groups:
+  - {name: payments, members: [app]}
+  # - {name: officers, members: [olga, omar, otto]}
+
+grants:
+  - who: "@payments"
+    actions: [sign, verify, encrypt, decrypt, rewrap]
+    path: payments
+
+keys:
+  - {name: payments/eu, algorithm: ecdsa-p256, class: signing}
+  - {name: payments/cards, algorithm: aes-256-gcm, class: stored}
+
+# Keep this section last, and leave it out of the first run: its rules also
+# apply to the rest of the file.
+#
+# A rule without groups is for the custodians, whose identities do not expire.
+# To have others approve, add "groups: [officers]". Keep more approvers than
+# the quorum. See: conclave help approvals
+approvals:
+  - {operation: destroy, quorum: 2}
+  - {operation: export, quorum: 2}
+  # This covers grants, group members, and new credentials for others.
+  - {operation: grant, quorum: 2}

@@ -1,0 +1,22 @@
+package approval
+
+import (
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// signOffMeaning explains a command that signs off, or that lets someone do so. It needs only the signed bytes.
+func signOffMeaning(command fsm.Command) []Fact {
+	switch c := command.(type) {
+	case fsm.SignOff:
+		return []Fact{warning("means", "the requester speaks for every caller, store and backup; "+
+			"data that still needs these versions is lost when they are destroyed")}
+	case fsm.ChangeGrants:
+		if slices.ContainsFunc(c.Add, func(g fsm.Grant) bool { return !g.Deny && g.Names(fsm.ActionSignOff.Deed()) }) {
+			return []Fact{warning("means", "a holder of sign-off can declare old versions finished without asking you again, "+
+				"also for future keys in the grant's scope; officers rely on that when they destroy versions")}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package advice
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// HowToSignOff follows a list of versions that are not finished.
+const HowToSignOff = "rewraps are no proof; when no store and no backup needs a version, say so (from feature level 5): " +
+	"conclave key sign-off NAME --below VERSION"
+
+var withdrawalTexts = map[fsm.SignOffCause]string{
+	fsm.WithdrawnByCommand: "by a command",
+	fsm.WithdrawnUsed:      "because it was used",
+	fsm.WithdrawnAsked:     "because a caller with the right asked for it",
+	fsm.WithdrawnPrimary:   "because it became the primary version again",
+	fsm.WithdrawnRestored:  "by a restore or a recovery",
+	fsm.WithdrawnCancelled: "because its destruction was cancelled",
+}
+
+// Withdrawal says when and why a version's sign-off was withdrawn, or returns "".
+func Withdrawal(f *vaultpb.VersionFinish) string {
+	if f.GetWithdrawnAt() == nil {
+		return ""
+	}
+	if f.GetSignedOffAt() == nil {
+		return "its destruction was cancelled on " + plain.Date(f.GetWithdrawnAt().AsTime()) + ", so only a sign-off finishes it"
+	}
+	cause := cmp.Or(withdrawalTexts[fsm.SignOffCause(f.GetWithdrawnFor())], "for the cause "+f.GetWithdrawnFor())
+	return quote.Line("its sign-off was withdrawn on " + plain.Date(f.GetWithdrawnAt().AsTime()) + " " + cause)
+}
+
+// FinishText says whether a version is finished, when it will be, and what became of its sign-off.
+func FinishText(f *vaultpb.VersionFinish) string {
+	date := plain.Date(f.GetAt().AsTime())
+	text := "not finished"
+	switch {
+	case f.GetFinished() && fsm.Statement(f.GetStatement()) == fsm.BySignOff:
+		text = fmt.Sprintf("finished: %s signed it off on %s", fsm.WhoOf(fsm.Actor(f.GetSignedOffBy())), date)
+	case fsm.Statement(f.GetStatement()) == fsm.ByExpiry && f.GetFinished():
+		text = "finished: nothing that it issued has been valid since " + date
+	case fsm.Statement(f.GetStatement()) == fsm.ByExpiry:
+		text = "finishes on " + date + ", when its last token has expired"
+	case f.GetFinished():
+		text = "finished: its data lifetime ended on " + date
+	case f.GetAt() != nil:
+		text = "finishes on " + date + ", when its data lifetime ends"
+	}
+	if withdrawal := Withdrawal(f); withdrawal != "" {
+		text += "; " + withdrawal
+	}
+	return quote.Line(text)
+}
+
+// VersionRanges names ascending version numbers briefly: "version 1", or "versions 1 to 4, 7".
+func VersionRanges(numbers []uint32) string {
+	if len(numbers) == 1 {
+		return fmt.Sprintf("version %d", numbers[0])
+	}
+	var ranges []string
+	for i := 0; i < len(numbers); i++ {
+		first := numbers[i]
+		for i+1 < len(numbers) && numbers[i+1] == numbers[i]+1 {
+			i++
+		}
+		if first == numbers[i] {
+			ranges = append(ranges, fmt.Sprint(first))
+		} else {
+			ranges = append(ranges, fmt.Sprintf("%d to %d", first, numbers[i]))
+		}
+	}
+	return "versions " + strings.Join(ranges, ", ")
+}

@@ -1,0 +1,75 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// datedAlerts have entries in the calendar whenever they are raised. That leaves out destruction-done, whose key may be gone.
+var datedAlerts = []string{
+	"clients-ending", "clients-lapsed", "kmip-clients-ending", "aws-credentials-ending",
+	"external-cas-ending", "approvers-ending", "drills-overdue", "reviews-overdue",
+	"authority-ending", "node-certificate-ending", "host-certificate-ending", "issuers-ending",
+	"roots-ending", "keys-ending", "keys-lapsed", "versions-ending", "versions-ended",
+	"decryption-ending", "decryption-ended", "destruction-coming", "versions-running-out",
+	"keys-running-out", "identities-running-out",
+}
+
+// Dates returns the address of the finding's entries in the calendar, or "".
+func (f finding) Dates() string {
+	switch {
+	case f.Name == "administrator-renewal-due" || f.Name == "administrator-ending": // one finding stands for both alerts
+		return to("calendar", "days", 30, "work", "on")
+	case slices.Contains(datedAlerts, f.Name):
+		return to("calendar", "alert", f.Name)
+	}
+	return ""
+}
+
+type calendarView struct {
+	Days        int
+	Periods     []int // that the form offers, in days
+	Work, Alert string
+	Entries     []calendarEntry
+	Gaps        []string
+	Next        string
+}
+
+type calendarEntry struct {
+	*vaultpb.CalendarEntry
+	Title, RunBy string
+	Details      []string
+}
+
+// calendarPage does not reload itself, because each load walks all keys and asks every node.
+func calendarPage(v *visit) error {
+	days, err := strconv.Atoi(cmp.Or(v.get("days"), "90"))
+	if err != nil || days < 1 || days > int(fsm.MaxPeriod/day) {
+		return kind.New(kind.InvalidArgument, "the period must be a number of days, from one day to 100 years", nil)
+	}
+	periods := []int{7, 30, 90, 365, 3650, days}
+	slices.Sort(periods)
+	view := calendarView{Days: days, Periods: slices.Compact(periods), Work: v.get("work"), Alert: v.get("alert")}
+	reply, err := v.ListCalendar(v.ctx(), &vaultpb.ListCalendarRequest{
+		Within: durationpb.New(time.Duration(days) * day), NeedsWork: view.Work != "", Alert: view.Alert,
+		PageToken: v.get("after"), PageSize: pageSize,
+	})
+	if err != nil {
+		return advice.CalendarError(err)
+	}
+	view.Gaps = advice.CalendarGaps(reply)
+	view.Next = reply.GetNextPageToken()
+	for _, e := range reply.GetItems() {
+		view.Entries = append(view.Entries, calendarEntry{e, advice.CalendarName(e), advice.CalendarRunBy(e), advice.CalendarDetails(e)})
+	}
+	return v.render("calendar", frame{Title: "Calendar", Section: "calendar"}, view)
+}

@@ -1,0 +1,146 @@
+package console_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/transporttest"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
+)
+
+// storedKey creates the key k. The user archive encrypts with version 1, and the user shop with version 2.
+func storedKey(t *testing.T, c *transporttest.Cluster) (archived []byte) {
+	encrypt := func(name string) []byte {
+		user := as(c, c.Issue(fsm.RoleUser, name, time.Hour, 0))
+		return must(user.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("m")})).GetCiphertext()
+	}
+	create(t, c.Client(nil), "k", "aes-256-gcm", &vaultpb.Label{Name: "users", Value: "archive,shop"})
+	archived = encrypt("archive")
+	must(c.Client(nil).RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+	encrypt("shop")
+	return archived
+}
+
+// approverOf makes tara, who has no other right, the approver of an operation.
+func approverOf(t *testing.T, c *transporttest.Cluster, operation string) *visitor {
+	tara := c.Issue(fsm.RoleUser, "tara", 24*time.Hour, 0)
+	must(c.Client(nil).ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "officers", Add: []string{"tara"}}))
+	rule := &vaultpb.Approval{Operation: operation, Quorum: 1, Groups: []string{"officers"}}
+	must(c.Client(nil).RequireApproval(t.Context(), &vaultpb.RequireApprovalRequest{Rule: rule}))
+	return loggedIn(t, c, tara)
+}
+
+// ageing is how far the clock of an ageingCluster moves.
+const ageing = fsm.MinPeriod + time.Minute
+
+// agedID is a request id that such a cluster accepts afterwards.
+func agedID() string { return warrant.NewRequestID(time.Now().Add(ageing)) }
+
+// ageingCluster has the class brief, whose periods and data lifetime have passed once age is called.
+func ageingCluster(t *testing.T) (c *transporttest.Cluster, age func()) {
+	var ahead atomic.Int64
+	start := time.Now()
+	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	nodes := vaulttest.FoundWith(t, func(cfg *vault.Config) {
+		cfg.Now = now
+		cfg.Elapsed = func() time.Duration { return now().Sub(start) }
+	}, "n1")
+	nodes.Genesis()
+	nodes.Unseal()
+	class, _ := nodes.Node("n1").Replica.State().Classes().Get(fsm.ClassStandard)
+	class.Name = "brief"
+	class.OriginatorPeriod = fsm.MinPeriod
+	class.RecipientPeriod = fsm.MinPeriod
+	class.DataLifetime = fsm.MinPeriod
+	nodes.Propose(fsm.CreateClass{Class: class})
+	return transporttest.Serve(t, nodes), func() {
+		ahead.Store(int64(ageing))
+		confirm := fsm.ConfirmClock{Time: fsm.TimeOf(now())}
+		must(nodes.Node("n1").Control.Order(t.Context(), nodes.Admin, fsm.RequestID(agedID()), confirm))
+	}
+}
+
+func TestEitherRightSignsOffAndWithdraws(t *testing.T) {
+	for right, others := range map[string]string{"sign-off": "archive", "destroy": "1 caller whom"} {
+		t.Run(right, func(t *testing.T) {
+			c := transporttest.Start(t, "n1")
+			storedKey(t, c)
+			v := loggedIn(t, c, c.Issue(fsm.RoleUser, "kim", time.Hour, 0))
+			allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{right}, Path: "k"})
+			v.get("key?name=k").says("Not finished", "!Sign off up to version 2").follow("Sign off up to version 1…")
+			v.says("ask them first: "+others, "!shop", "!version 2 of k")
+			v.submit().says("Tick the box")
+			v.submit("confirm", "yes", "revision", "0").says("has changed since you looked")
+			v.submit("confirm", "yes", "reason", "moved").says("Signed off version 1 of k.", "Finished: kim signed it off")
+			v.follow("Withdraw sign-off of version 1…").submit()
+			v.says("Withdrew the sign-off of version 1 of k.", "Not finished", "by a command", "Withdraw a sign-off, version 1")
+			v.get("withdraw-sign-off?name=k&version=1").says("no sign-off to withdraw")
+		})
+	}
+}
+
+func TestASignOffNeedsARightAnOldVersionAndTheLevel(t *testing.T) {
+	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.FinishedLevel-1, "n1"))
+	storedKey(t, c)
+	v := loggedIn(t, c, c.Issue(fsm.RoleUser, "shop", time.Hour, 0))
+	v.get("key?name=k").says("!Sign off")
+	v.get("sign-off?name=k&version=1").says("would refuse", "!archive", "!Confirm")
+	v = loggedIn(t, c, c.AdminCertificate)
+	v.get("sign-off?name=k&version=1").says("level 5", "!Confirm")
+	for _, version := range []string{"", "0", "2", "3", "x"} {
+		v.get("sign-off?name=k&version=" + version).says("choose one on the key's page")
+	}
+}
+
+func TestAWithdrawalSaysWhatBecomesOfADestruction(t *testing.T) {
+	for ifFinished, want := range map[bool]string{true: "It ceased to be finished", false: "It will still be destroyed"} {
+		c := transporttest.Start(t, "n1")
+		storedKey(t, c)
+		must(c.Client(nil).SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))
+		c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDeactivate, Reason: "old"})
+		c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDestroy, IfFinished: ifFinished})
+		loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Withdraw sign-off of version 1…").submit().says(want)
+	}
+}
+
+func TestAnApproverOfASignOffSeesOnlyItsVersions(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	storedKey(t, c)
+	tara := approverOf(t, c, "destroy")
+	v := loggedIn(t, c, c.AdminCertificate).get("sign-off?name=k&version=1").says("It needs approval by")
+	v.submit("confirm", "yes").says("Asked for approval", "archive: encrypt", "!shop: encrypt")
+	tara.get(v.last.Request.URL.String()).says("speaks for every caller", "version 1 of k has dependants", "!version 2 of k")
+}
+
+func TestAnApproverLearnsWhatAGrantOfSignOffGives(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	storedKey(t, c)
+	tara := approverOf(t, c, "destroy")
+	grant := &vaultpb.Grant{Who: "shop", Actions: []string{"sign-off"}, Path: "k"}
+	tara.openRequest(second(c.Client(nil).ChangeGrants(t.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}})))
+	tara.says("declare old versions finished without asking you again")
+}
+
+// openRequest shows the request that a call has opened.
+func (v *visitor) openRequest(err error) *visitor {
+	v.Helper()
+	if kind.Of(err) != kind.NeedsApproval {
+		v.Fatalf("it does not wait for approval: %v", err)
+	}
+	return v.get("request?id=" + kind.Metadata(err)[kind.MetaRequest])
+}
+
+func TestAVersionShowsWhenItsDataLifetimeEnds(t *testing.T) {
+	c, age := ageingCluster(t)
+	storedKey(t, c)
+	c.Propose(fsm.SetKeyClass{Name: "k", Class: "brief"})
+	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("Finishes on")
+	age()
+	v.get("key?name=k").says("Finished: its data lifetime ended", "!Sign off up to version 1")
+}

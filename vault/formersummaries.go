@@ -1,0 +1,108 @@
+package vault
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/control"
+)
+
+// rememberedNodes is the number of former nodes that the state keeps.
+const rememberedNodes = 64
+
+func originOf(n fsm.Node) usage.Origin {
+	return usage.Origin{
+		Node: string(n.ID), Key: n.IdentityKey, JoinedAt: n.JoinedAt.Time(), BrokenAt: n.Anchor.BrokenAt.Time(),
+	}
+}
+
+func formerNodeOf(o usage.Origin) fsm.Node {
+	return fsm.Node{
+		ID: fsm.NodeID(o.Node), IdentityKey: o.Key, JoinedAt: fsm.TimeOf(o.JoinedAt),
+		Anchor: fsm.Anchor{BrokenAt: fsm.TimeOf(o.BrokenAt)},
+	}
+}
+
+// lookupFormer asks one copy of each summary that the members have inherited.
+func (u *Uses) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
+	origins, holders := u.holders(s, members)
+	all := make([]nodeSummary, len(origins))
+	var asking sync.WaitGroup
+	for i, o := range origins {
+		asking.Go(func() {
+			q := q
+			q.Origin = o.ID()
+			for _, holder := range holders[q.Origin] {
+				all[i] = u.lookupAt(ctx, holder, q)
+				if all[i].err == nil {
+					all[i].node = formerNodeOf(o)
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+	all = slices.DeleteFunc(all, func(n nodeSummary) bool { return n.err != nil }) // see removalGaps
+	for i, n := range all {
+		if slices.ContainsFunc(members, n.continuedBy) || slices.ContainsFunc(all, n.continuedBy) {
+			all[i].Found = usage.Found{Origin: n.Origin}
+		}
+	}
+	return all
+}
+
+// holders lists the inherited summaries, and the nodes that have each of them, with this node first.
+func (u *Uses) holders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
+	holders := map[usage.OriginID][]fsm.Node{}
+	for _, m := range members {
+		local := m.node.ID == u.plane.Node
+		if !local && !control.Trusted(s, m.node.ID) { // anyone with a join token could otherwise close a gap
+			continue
+		}
+		for _, o := range m.Inherited {
+			id := o.ID()
+			if n, member := s.Node(fsm.NodeID(o.Node)); member && originOf(n).ID() == id {
+				continue // it answers for itself until its removal is complete
+			}
+			if holders[id] == nil {
+				origins = append(origins, o)
+			}
+			holders[id] = append(holders[id], m.node)
+			if local {
+				slices.Reverse(holders[id])
+			}
+		}
+	}
+	return origins, holders
+}
+
+// continuedBy reports whether a node has joined again with its old usage log, so that its later summary includes this one.
+func (n nodeSummary) continuedBy(later nodeSummary) bool {
+	sameLog := later.node.ID == n.node.ID && !n.Began.IsZero() && later.Began.Equal(n.Began)
+	return sameLog && later.err == nil && later.node.JoinedAt.After(n.node.JoinedAt)
+}
+
+// removalGaps has a gap for each former node whose summary is not among the answers.
+func removalGaps(former []fsm.FormerNode, answers []nodeSummary) (all []UseGap) {
+	handedOver := map[int]bool{}
+	for _, a := range answers {
+		if a.Origin != "" {
+			handedOver[slices.IndexFunc(former, func(f fsm.FormerNode) bool {
+				return f.ID == a.node.ID && bytes.Equal(f.Key, a.node.IdentityKey) && !f.LeftAt.Before(a.node.JoinedAt)
+			})] = true
+		}
+	}
+	for i, f := range former {
+		gap := usage.Gap{Cause: usage.GapRemoved, To: f.LeftAt.Time()}
+		if !handedOver[i] {
+			all = append(all, UseGap{Node: f.ID, Gap: gap, Err: errNotHandedOver})
+		} else if i == 0 && len(former) >= rememberedNodes {
+			all = append(all, UseGap{Node: f.ID, Gap: gap, Err: errEarlierForgotten})
+		}
+	}
+	return all
+}

@@ -1,0 +1,74 @@
+package alert
+
+import (
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
+)
+
+// finder returns what an alert is about. A rule that has one can be shown to the officers of a folder: see ForCaller.
+type finder func(Facts) []calendar.Entry
+
+// about returns the entries for a condition of some keys.
+func about[Name ~string](keys ...Name) (all []calendar.Entry) {
+	for _, key := range keys {
+		all = append(all, calendar.Entry{Kind: calendar.Condition, Name: string(key)})
+	}
+	return all
+}
+
+// overdue has one entry for each date of some kinds that is over an hour late.
+func overdue(f Facts, kinds ...fsm.DueKind) (all []calendar.Entry) {
+	other := func(d fsm.Due) bool { return !slices.Contains(kinds, d.Kind) }
+	for _, d := range f.State.Schedule().Due(f.Now.Add(-fsm.StuckAfter), maxDates, other) {
+		all = append(all, about(d.Subject)...)
+	}
+	return all
+}
+
+func rotationsOverdue(f Facts) []calendar.Entry { return overdue(f, fsm.DueRotate, fsm.DueUses) }
+
+// stepsStuck finds the overdue steps that have no alert of their own, and the destructions of finished versions from which a
+// restore has taken the date, unless their class will schedule them again.
+func stepsStuck(f Facts) []calendar.Entry {
+	undated := func(k *fsm.Key, v *fsm.KeyVersion) bool {
+		return v.DestroyIfFinished && v.Held == nil && f.State.Schedule().AwaitsOfficer(k, v)
+	}
+	return append(overdue(f, fsm.DueActivate, fsm.DueWithdraw, fsm.DueRetire, fsm.DueDestroy), destructions(f, undated)...)
+}
+
+func destructionsHeld(f Facts) []calendar.Entry {
+	if f.State.Schedule().CountHeld() == 0 {
+		return nil
+	}
+	return destructions(f, func(_ *fsm.Key, v *fsm.KeyVersion) bool { return v.Held != nil })
+}
+
+// destructions has one entry for each matching version that is scheduled for destruction.
+func destructions(f Facts, matches func(*fsm.Key, *fsm.KeyVersion) bool) (all []calendar.Entry) {
+	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistStates(fsm.StateDestroyScheduled)}) {
+		for i := range k.Versions {
+			if v := &k.Versions[i]; v.State == fsm.StateDestroyScheduled && matches(k, v) {
+				all = append(all, about(k.Name)...)
+			}
+		}
+	}
+	return all
+}
+
+func compromised(f Facts) (all []calendar.Entry) {
+	recent := func(v fsm.KeyVersion) bool {
+		return !v.CompromisedAt.IsZero() && f.Now.Sub(v.CompromisedAt) < compromiseShown
+	}
+	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistEnded(f.Now.Add(-compromiseShown))}) {
+		if slices.ContainsFunc(k.Versions, recent) {
+			all = append(all, about(k.Name)...)
+		}
+	}
+	return all
+}
+
+func stolenTwins(f Facts) []calendar.Entry { return about(f.State.Compromises().Twins()...) }
+
+func kmipDuplicateNames(f Facts) []calendar.Entry { return about(f.State.FoldersWithDuplicates()...) }

@@ -1,0 +1,20 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// GrantedOn returns the scopes on which a grant may give p an action. Denies and conditions can still refuse it there.
+func GrantedOn(s *fsm.State, p Principal, a fsm.Action) (scopes []fsm.Scope) {
+	gives := func(g *fsm.Grant) bool { return !g.Deny && g.Covers(a.Deed(), p.ID.Role()) }
+	p.Asks(s, a.Deed(), fsm.Resource{}).his(s, func(byScope map[fsm.Scope][]*fsm.Grant) {
+		for scope, grants := range byScope {
+			if slices.ContainsFunc(grants, gives) {
+				scopes = append(scopes, scope)
+			}
+		}
+	})
+	return scopes
+}

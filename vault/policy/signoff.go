@@ -1,0 +1,35 @@
+package policy
+
+import "github.com/conclave-vault/conclave/fsm"
+
+// rightFor returns the right that decides an action. A caller who may destroy a key may also sign it off, unless that is denied.
+// The state machine then asks for the approvals to destroy.
+func rightFor(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) *fsm.Deed {
+	d := a.Deed()
+	if !d.Has(fsm.ByName) || a.Granted() != fsm.ActionSignOff {
+		return d
+	}
+	destroy := fsm.ActionDestroy.Deed()
+	if !p.Asks(s, d, on).Ask(s, nil).forbidden && p.Asks(s, destroy, on).Ask(s, nil).Allowed {
+		return destroy
+	}
+	return d
+}
+
+// SignOffGrant returns the id of a grant that gives the caller sign-off on a key, or "". It prefers one that leaves no approval
+// to ask for.
+func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
+	if k == nil {
+		return ""
+	}
+	var id string
+	answer := p.Asks(s, fsm.ActionSignOff.Deed(), fsm.Resource{Name: k.Name, Key: k}).Ask(s, func(g *fsm.Grant, misses string) {
+		if !g.Deny && misses == "" && (id == "" || len(s.Approvals().BeyondGrant(g, k)) == 0) {
+			id = g.ID()
+		}
+	})
+	if !answer.Allowed {
+		return ""
+	}
+	return id
+}

@@ -1,0 +1,68 @@
+package vault
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// Calls between nodes, for a leader that is sealed or drained. No key has a standing order until every node knows them.
+const (
+	kindRenew     = "renew-ca"
+	kindPublishes = "publishes-crl"
+)
+
+func (sc *scheduler) answerPeers() {
+	control.Handle(sc.plane, kindRenew, sc.certifySuccessor)
+	control.Handle(sc.plane, kindPublishes, sc.publishes)
+}
+
+func (sc *scheduler) certifySuccessor(ctx context.Context, d fsm.Due) (fsm.ExecuteDue, error) {
+	return sc.issuers.Renew(ctx, d, func(next fsm.Version) (fsm.Material, error) {
+		return sc.keys.generateNext(ctx, generateQuery{Key: fsm.KeyName(d.Subject), Version: next})
+	})
+}
+
+func (sc *scheduler) publishes(ctx context.Context, d fsm.Due) (struct{}, error) {
+	return struct{}{}, sc.issuers.Publishes(ctx, fsm.KeyName(d.Subject), d.Version)
+}
+
+// renewal returns the command that renews a CA. It checks the owner's rights again after the signature, because replicas refuse
+// the command if anything was restricted since the check, and generating a key can take seconds.
+func (sc *scheduler) renewal(ctx context.Context, s *fsm.State, d fsm.Due) (fsm.ExecuteDue, error) {
+	if err := sc.mayRenew(ctx, s, d); err != nil {
+		return fsm.ExecuteDue{}, err
+	}
+	c, err := onAnyNode(ctx, sc.plane, kindRenew, d, sc.certifySuccessor)
+	if err != nil {
+		return c, err
+	}
+	c.Due = d // a peer does not choose what the leader proposes
+	s = sc.plane.State()
+	if c.Renewed != nil {
+		c.Renewed.Checked = s.Applied()
+	}
+	return c, sc.mayRenew(ctx, s, d)
+}
+
+func (sc *scheduler) mayRenew(ctx context.Context, s *fsm.State, d fsm.Due) error {
+	k := s.KeyRecord(fsm.KeyName(d.Subject))
+	if k == nil || k.Renewal == nil {
+		return fmt.Errorf("%w: %s has no standing order", guard.ErrNotFound, d.Subject)
+	}
+	_, _, err := policy.Renewer(s, k, sc.plane.Clock.Stamp(ctx))
+	return err
+}
+
+// mayTakeOver keeps a CA's successor waiting while no node can sign its CRL, as in a sealed cluster.
+func (sc *scheduler) mayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
+	if k := s.KeyRecord(fsm.KeyName(d.Subject)); k == nil || k.Renewal == nil || k.Renewal.Successor != d.Version {
+		return nil
+	}
+	_, err := onAnyNode(ctx, sc.plane, kindPublishes, d, sc.publishes)
+	return err
+}

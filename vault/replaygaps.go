@@ -1,0 +1,126 @@
+package vault
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+)
+
+// gapOverflow is the cause for uses that a summary has counted without their callers: see usage.MaxLines.
+const gapOverflow usage.Cause = "overflow"
+
+// gapHidden is the cause for uses that the caller may not read: see usesReader.
+const gapHidden usage.Cause = "hidden"
+
+// ReplayGap is a gap in an answer of Replay.
+type ReplayGap struct {
+	UseGap
+	Key fsm.KeyName // empty: any key
+
+	unnamed uint64 // the uses in a gapOverflow
+}
+
+// Reason describes the gap. "It" is the node.
+func (g ReplayGap) Reason() string {
+	switch {
+	case g.Cause == gapHidden && g.Key == "":
+		return fmt.Sprintf("you have no grant of %s on many keys that you can see; a report can leave them out with --prefix",
+			fsm.ReadKeyUses)
+	case g.Cause == gapHidden:
+		return fmt.Sprintf("you have no grant of %s on %s", fsm.ReadKeyUses, g.Key)
+	case g.Cause != gapOverflow:
+		return g.UseGap.Reason()
+	}
+	return fmt.Sprintf("its summary has no room for the callers of %d more uses of %s, the last on %s; "+
+		"conclave usage list names them", g.unnamed, g.Key, g.To.UTC().Format(time.RFC3339))
+}
+
+func (g ReplayGap) lacksSummary() bool {
+	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
+}
+
+// onlyOfSummary reports whether the node's log may have the missing uses.
+func (g ReplayGap) onlyOfSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
+
+// concerns reports whether the gap may hide uses of a key.
+func (g ReplayGap) concerns(k replayKey) bool {
+	if g.Key != "" {
+		return g.Key == k.name
+	}
+	return g.reaches(k.created) && (g.Cause != usage.GapPublic || k.hasPublic)
+}
+
+func publicReplayGap(node fsm.NodeID, to time.Time) ReplayGap {
+	return ReplayGap{UseGap: UseGap{Node: node, Gap: usage.Gap{Cause: usage.GapPublic, To: to}}}
+}
+
+func (u *Uses) replayGaps(q replayQuery, nodes []nodeSummary) (all []ReplayGap) {
+	for _, g := range u.gaps(q.now, nodes, q.Since) {
+		all = append(all, ReplayGap{UseGap: g})
+	}
+	for _, n := range nodes {
+		if n.PublicSince.After(q.Since) && !q.Summary {
+			all = append(all, publicReplayGap(n.node.ID, n.PublicSince))
+		}
+	}
+	return all
+}
+
+// gapsBesideLogs returns the gaps that remain when the logs were read in full. Logs have no operations with public keys.
+func gapsBesideLogs(gaps []ReplayGap) (left []ReplayGap) {
+	for _, g := range gaps {
+		if g.lacksSummary() {
+			left = append(left, publicReplayGap(g.Node, g.To))
+		} else if !g.onlyOfSummary() {
+			left = append(left, g)
+		}
+	}
+	return left
+}
+
+// assessGaps drops the gaps that concern none of a page's keys, and says what follows from the others.
+func (q replayQuery) assessGaps(page *Replayed, keys []replayKey) {
+	if !q.Summary { // the record of an incident lists every gap
+		page.Gaps = slices.DeleteFunc(page.Gaps, func(g ReplayGap) bool { return !slices.ContainsFunc(keys, g.concerns) })
+	}
+	page.UnknownGrants = grantsInGaps(q.now, keys, page.Gaps)
+	for _, g := range page.Gaps {
+		switch {
+		case g.Node == "": // a restore also shows as the nodes that it removed
+		case g.Cause == usage.GapPublic, g.Brief() && !q.Summary: // older clients would doubt every use because of these
+		case g.Cause == gapOverflow:
+			page.Unanswered = append(page.Unanswered, Unanswered{g.Node, errors.New(g.Reason())})
+		default:
+			page.Unanswered = append(page.Unanswered, g.unanswered(q.now.Cluster().Unaccounted))
+		}
+	}
+}
+
+// grantsInGaps lists the grants through which the keys may have been used without a record.
+func grantsInGaps(s *fsm.State, keys []replayKey, gaps []ReplayGap) []string {
+	anyAction := map[fsm.Scope]bool{} // false: only operations with public keys are missing
+	for _, k := range keys {
+		for _, g := range gaps {
+			if g.Brief() || !g.concerns(k) {
+				continue
+			}
+			for _, scope := range k.scopes() {
+				anyAction[scope] = anyAction[scope] || g.Cause != usage.GapPublic
+			}
+		}
+	}
+	public := []*fsm.Deed{fsm.OpVerify.Deed(), fsm.OpEncryptPublic.Deed(), fsm.OpEncapsulate.Deed()}
+	unknown := map[*fsm.Grant]bool{}
+	for scope, all := range anyAction {
+		for _, g := range s.Access().On(scope) {
+			if !g.Deny && (all || slices.ContainsFunc(public, g.Names)) {
+				unknown[g] = true
+			}
+		}
+	}
+	return grantIDs(unknown)
+}

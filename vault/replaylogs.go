@@ -1,0 +1,88 @@
+package vault
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/identity/access"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// replayPages bounds the pages of the usage logs that one call of Replay reads.
+const replayPages = 50
+
+// replayLogs answers one page of Replay from the logs alone.
+func (u *Uses) replayLogs(ctx context.Context, q replayQuery, token string) (Replayed, error) {
+	tally := q.newTally()
+	page, err := u.readLogs(ctx, tally, token)
+	tally.fill(&page)
+	return page, err
+}
+
+// wholeLogs counts the uses in the logs. It returns nil unless it could read every record of the period.
+func (u *Uses) wholeLogs(ctx context.Context, q replayQuery) *replayTally {
+	tally := q.newTally()
+	if page, err := u.readLogs(ctx, tally, ""); err != nil || page.Next != "" || len(page.Unanswered) > 0 {
+		return nil
+	}
+	return tally
+}
+
+// readLogs adds the next records to a tally. Its result says only what is missing, and where to continue.
+func (u *Uses) readLogs(ctx context.Context, t *replayTally, token string) (Replayed, error) {
+	f := t.UseFilter
+	f.Outcomes = []usage.Outcome{usage.Done, usage.NotVerified}
+	out := Replayed{Next: token}
+	for range replayPages {
+		page, err := u.list(ctx, f, out.Next, control.MaxPage)
+		if err != nil {
+			return out, err
+		}
+		out.Unanswered = withHoles(out.Unanswered, page)
+		out.Next = page.Next
+		for _, use := range page.Uses {
+			ofOneKey := use.Kind == usage.KindUse && use.KeyID != "" // withHoles reports the others
+			wanted := slices.Contains(f.Outcomes, use.Outcome) && strings.HasPrefix(use.Key, f.Prefix)
+			if ofOneKey && wanted && t.sees(t.now.OfKey(fsm.KeyName(use.Key))) {
+				t.add(use.Node, use.past(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
+			}
+		}
+		if out.Next == "" || len(t.lines) >= replayLines {
+			break
+		}
+	}
+	return out, nil
+}
+
+func (use Use) past() access.Past {
+	from, _ := netip.ParseAddrPort(use.Address) // a node's own uses have no address
+	return access.Past{
+		Call: policy.Call{From: from.Addr().Unmap().WithZone(""), At: fsm.TimeOf(use.Time)},
+		Who:  fsm.Actor(use.Principal), Action: fsm.Action(use.Action), Key: fsm.KeyName(use.Key),
+		Factor: strings.Contains(use.Factors, policy.FactorSecond), FactorKnown: true,
+	}
+}
+
+// withHoles adds what a page lacks to what earlier ones did. Else a right that was used while a log was full would pass for unused.
+func withHoles(all []Unanswered, page UsePage) []Unanswered {
+	more := page.Unanswered
+	for _, use := range page.Uses {
+		if use.Kind == usage.KindGap || use.Kind == usage.KindLost || use.Count != 0 && use.KeyID == "" {
+			more = append(more, Unanswered{use.Node, errHole})
+		}
+	}
+	for _, u := range more {
+		if !slices.ContainsFunc(all, func(had Unanswered) bool { return had.Node == u.Node && had.Err.Error() == u.Err.Error() }) {
+			all = append(all, u)
+		}
+	}
+	return all
+}
+
+var errHole = errors.New("some were not recorded, because its usage log or its disk was full; conclave usage list says when")

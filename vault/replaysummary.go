@@ -1,0 +1,116 @@
+package vault
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/identity/access"
+)
+
+// exactRecords is how many records of each log are worth reading for details that the summary lacks.
+const exactRecords = 10_000
+
+// nodeLine is a line of one node's summary.
+type nodeLine struct {
+	node fsm.NodeID
+	*usage.Line
+}
+
+// replaySummaries answers one page of Replay.
+func (u *Uses) replaySummaries(ctx context.Context, q replayQuery, token string) (Replayed, error) {
+	at, err := readKeyCursor(token)
+	if err != nil {
+		return Replayed{}, err
+	}
+	keys, more := q.keys(at)
+	lookup := usage.Lookup{Since: q.Since}
+	for _, k := range keys {
+		lookup.KeyIDs = append(lookup.KeyIDs, string(k.id))
+	}
+	nodes := u.lookup(ctx, q.now, lookup)
+	gaps := u.replayGaps(q, nodes)
+	if q.Summary && slices.ContainsFunc(gaps, ReplayGap.lacksSummary) {
+		return u.replayLogs(ctx, q, "")
+	}
+
+	page := Replayed{FromSummary: true}
+	lines := q.linesByKey(nodes)
+	tally := q.newTally()
+	full := func() bool { return len(tally.lines)+len(page.Gaps) >= replayLines }
+	done := 0
+	for ; done < len(keys) && !full(); done++ {
+		page.Gaps = append(page.Gaps, tally.addKey(keys[done], lines[keys[done].id])...)
+	}
+	more = more || done < len(keys)
+	keys = keys[:done]
+	if more {
+		page.Next = tokenAfter(keys, full())
+	}
+	page.Gaps = slices.Concat(gaps, page.Gaps)
+
+	if token == "" && page.Next == "" && tally.logsKnowMore(nodes, page.Gaps) {
+		if exact := u.wholeLogs(ctx, q); exact != nil {
+			tally = exact
+			page.Gaps = gapsBesideLogs(page.Gaps)
+			for _, k := range keys {
+				public := slices.DeleteFunc(lines[k.id], func(l nodeLine) bool { return l.Source.Outcome != usage.Public })
+				page.Gaps = append(page.Gaps, tally.addKey(k, public)...)
+			}
+		}
+	}
+	tally.fill(&page)
+	q.assessGaps(&page, keys)
+	return page, ctx.Err()
+}
+
+func (q replayQuery) linesByKey(nodes []nodeSummary) map[fsm.KeyID][]nodeLine {
+	byKey := map[fsm.KeyID][]nodeLine{}
+	for _, n := range nodes {
+		for i, l := range n.Lines {
+			served := l.Source.Outcome == usage.Done || l.Source.Outcome == usage.NotVerified
+			public := l.Source.Outcome == usage.Public && !q.Summary
+			if (served || public) && (q.Version == 0 || q.Version == l.Of.Version) {
+				id := fsm.KeyID(l.Of.KeyID)
+				byKey[id] = append(byKey[id], nodeLine{n.node.ID, &n.Lines[i]})
+			}
+		}
+	}
+	return byKey
+}
+
+// addKey counts the lines of a key. It returns a gap for each node that had no room for the names of some callers.
+func (t *replayTally) addKey(k replayKey, lines []nodeLine) (gaps []ReplayGap) {
+	unnamed := map[fsm.NodeID]usage.Tally{}
+	for _, l := range lines {
+		if l.Source.Overflow() {
+			sum := unnamed[l.node]
+			sum.Add(l.Recent)
+			unnamed[l.node] = sum
+			continue
+		}
+		p := access.Past{Who: fsm.Actor(l.Source.Principal), Action: fsm.Action(l.Source.Action), Key: k.name}
+		p.From = hostOf(l.Source)
+		if l.Recent.First.Truncate(time.Minute).Equal(l.Recent.Last.Truncate(time.Minute)) { // the unit of a rule's hours
+			p.At = fsm.TimeOf(l.Recent.Last)
+		}
+		t.add(l.node, p, l.Recent)
+	}
+	for node, sum := range unnamed {
+		gap := usage.Gap{Cause: gapOverflow, From: sum.First, To: sum.Last}
+		gaps = append(gaps, ReplayGap{UseGap{Node: node, Gap: gap}, k.name, sum.Count})
+	}
+	return gaps
+}
+
+// logsKnowMore reports whether the logs are short, and could make the answer more exact.
+func (t *replayTally) logsKnowMore(nodes []nodeSummary, gaps []ReplayGap) bool {
+	slow := func(n nodeSummary) bool {
+		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))
+	}
+	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, ReplayGap.onlyOfSummary)
+	return inexact && !slices.ContainsFunc(nodes, slow)
+}
