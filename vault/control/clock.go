@@ -25,6 +25,8 @@ const (
 	// clockGrace is how much longer it waits for the others when a majority has answered and agrees: a leader is new most often
 	// because a node died, and nobody should wait for that one.
 	clockGrace = 20 * time.Millisecond
+	// clockTries bounds how often a comparison is made if pauses keep interrupting it.
+	clockTries = 3
 )
 
 // Clock is the time by which a node stamps and does what is due, while it leads. Every node knows by it how far its own clock is off the others'.
@@ -208,7 +210,20 @@ func (t *Clock) readClock() clockReading {
 func (t *Clock) wait() time.Duration { return t.plane.Patience(clockWait, ConnectTrips) }
 
 // clockOffsets are how far the clocks of the nodes that answer in time are ahead of this one's, and how far the times are that they have kept.
+//
+// If this machine is paused or its clock is set meanwhile, an offset is wrong by half of that jump, so the nodes are asked again.
 func (t *Clock) clockOffsets(ctx context.Context, nodes []fsm.Node) (offsets, kept []time.Duration) {
+	for range clockTries {
+		begun := t.plane.Now().Round(0) // Go's monotonic reading shows neither
+		offsets, kept = t.askClocks(ctx, nodes)
+		if took := t.plane.Now().Sub(begun); took.Abs() <= t.wait()+ClockTolerance {
+			return offsets, kept
+		}
+	}
+	return nil, nil
+}
+
+func (t *Clock) askClocks(ctx context.Context, nodes []fsm.Node) (offsets, kept []time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, t.wait())
 	var asking sync.WaitGroup
 	defer asking.Wait()

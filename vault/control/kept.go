@@ -54,16 +54,18 @@ func (k *keptTime) begin(now time.Time, s *fsm.State) {
 }
 
 // follow moves it towards a clock, by no more than keptPace allows for the time since the last step.
-func (k *keptTime) follow(clock time.Time, s *fsm.State) {
-	now, known := k.now(s)
-	if !known {
+// It reads the elapsed time once, and before the clock, so that a pause of the machine at any point loses no time.
+func (k *keptTime) follow(clock func() time.Time, s *fsm.State) {
+	if _, known := k.now(s); !known {
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	at := k.elapsed()
-	most := (at - k.at) / keptPace
-	k.time, k.at = now.Add(min(max(clock.Sub(now), -most), most)), at
+	passed := k.elapsed() - k.at
+	now := k.time.Add(passed)
+	most := passed / keptPace
+	k.time = now.Add(min(max(clock().Sub(now), -most), most))
+	k.at += passed
 }
 
 // leap is how far a clock is ahead of the time that the cluster kept: the median of what nodes say, given as distances from this node's clock. If
@@ -84,13 +86,12 @@ func (t *Clock) leap(clock time.Time, kept []time.Duration, own time.Time) time.
 func (t *Clock) tendTime(ctx context.Context) {
 	s := t.plane.State()
 	if _, known := t.kept.now(s); known || !s.Initialised() {
-		t.kept.follow(t.plane.Now(), s)
+		t.kept.follow(t.plane.Now, s)
 		return
 	}
-	now := t.plane.Now()
 	if _, kept := t.clockOffsets(ctx, s.Nodes()); len(kept) > 0 {
 		slices.Sort(kept)
-		t.kept.begin(now.Add(kept[(len(kept)-1)/2]), s)
+		t.kept.begin(t.plane.Now().Add(kept[(len(kept)-1)/2]), s)
 	}
 }
 
