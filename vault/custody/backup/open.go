@@ -52,6 +52,9 @@ func Open(path string) (*File, error) {
 	if err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		err = errors.New("it is a pipe, and a backup is read more than once: save it to a file")
 	}
+	if err == nil && info.IsDir() {
+		err = fmt.Errorf("%w: it is a directory; to find the backup in it that reaches furthest: conclave backup verify DIR", ErrBackup)
+	}
 	if err == nil {
 		err = f.verify(file, info.Size())
 	}
