@@ -80,7 +80,8 @@ type Ciphertext struct {
 	Bytes   []byte
 	Context Context
 	Bare    *Bare // nil: it has a header
-	// Version that made it, where no header says so. 0: for a bare one the primary; of a decryption key the newest maxPrivateTries whose state allows it.
+	// Version that made it, where no header says so. With 0, a bare ciphertext uses the primary version, and a
+	// decryption key tries every version whose state allows it.
 	Version fsm.Version
 	Reason  string // where a class asks for one
 

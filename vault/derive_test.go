@@ -216,9 +216,8 @@ func TestDecryptionKeys(t *testing.T) {
 	}
 }
 
-// TestAnOAEPCiphertextIsTriedABoundedNumberOfTimes: garbage costs a private operation for each of the newest versions, once, and an older
-// version opens when it is named.
-func TestAnOAEPCiphertextIsTriedABoundedNumberOfTimes(t *testing.T) {
+// TestAnOAEPCiphertextOutlivesRotations: the ciphertext names no version, and its reader need not know of rotations.
+func TestAnOAEPCiphertextOutlivesRotations(t *testing.T) {
 	w := start(t)
 	first := w.Node("n1")
 	w.create(first, "inbox", hsm.RSA2048OAEP)
@@ -228,12 +227,15 @@ func TestAnOAEPCiphertextIsTriedABoundedNumberOfTimes(t *testing.T) {
 		_, _, err := first.Keys.Rotate(t.Context(), w.Admin, vaulttest.Request(), "inbox", time.Time{}, false)
 		w.must(err)
 	}
-	if _, err := first.Crypto.Decrypt(t.Context(), w.Admin, "inbox", vault.Ciphertext{Bytes: sealed.Bytes}); !errors.Is(err, control.ErrNotVerified) {
-		t.Errorf("the ninth version was tried: %v", err)
+	for _, named := range []fsm.Version{0, 1} {
+		got, err := first.Crypto.Decrypt(t.Context(), w.Admin, "inbox", vault.Ciphertext{Bytes: sealed.Bytes, Version: named})
+		if err != nil || string(got.Bytes) != "old" || got.Version != 1 {
+			t.Errorf("with version %d, it opens to %q under version %d: %v", named, got.Bytes, got.Version, err)
+		}
 	}
-	got, err := first.Crypto.Decrypt(t.Context(), w.Admin, "inbox", vault.Ciphertext{Bytes: sealed.Bytes, Version: 1})
-	if err != nil || string(got.Bytes) != "old" {
-		t.Errorf("named, it opens to %q, %v", got.Bytes, err)
+	_, err = first.Crypto.Decrypt(t.Context(), w.Admin, "inbox", vault.Ciphertext{Bytes: sealed.Bytes, Version: 2})
+	if !errors.Is(err, control.ErrNotVerified) {
+		t.Errorf("with another version: %v", err)
 	}
 }
 

@@ -59,19 +59,15 @@ func noContext(s guard.Selected, bound Context, bare *Bare) error {
 	return nil
 }
 
-// maxPrivateTries bounds the versions that a ciphertext is tried with if it is said of none: a private RSA operation takes milliseconds of a
-// device, and a key may have a thousand versions.
-const maxPrivateTries = 8
-
-// decryptPrivate opens with the private half of the asked version, or of the newest ones that may be used. "Does not verify" is one answer
-// for all causes: more would be Manger's oracle.
+// decryptPrivate decrypts with the requested version, or tries every usable one from the newest. A bound on that search would let a
+// scheduled rotation make stored data unreadable. "Does not verify" is one answer for all causes: more would be Manger's oracle.
 func (cr *Crypto) decryptPrivate(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext) (Output, error) {
 	var plaintext []byte
 	failed := map[fsm.Version]bool{} // eachVersion comes again after catching up, for what is new then
 	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Version: in.Version, Reason: in.Reason, Bytes: uint64(len(in.Bytes)), Input: in.input()}
 	req.Trial = true
 	out, ok, err := cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
-		if failed[req.Version] || len(failed) == maxPrivateTries {
+		if failed[req.Version] {
 			return guard.Selected{}, hsm.ErrVerify
 		}
 		var opened []byte
@@ -100,7 +96,8 @@ func (cr *Crypto) decryptPrivate(ctx context.Context, c policy.Principal, name f
 		if out.Warning != "" {
 			untried = "; " + out.Warning
 		}
-		return Output{}, fmt.Errorf("%w: it was changed, or made with another key, or without SHA-256 for OAEP and for MGF1 (openssl needs rsa_oaep_md:sha256 and rsa_mgf1_md:sha256). If it was made with a version older than the newest %d, name that version%s", control.ErrNotVerified, maxPrivateTries, untried)
+		return Output{}, fmt.Errorf("%w: it was changed, or made with another key, or without SHA-256 for OAEP and for MGF1 "+
+			"(openssl needs rsa_oaep_md:sha256 and rsa_mgf1_md:sha256)%s", control.ErrNotVerified, untried)
 	}
 	out.Bytes = plaintext
 	return out, nil

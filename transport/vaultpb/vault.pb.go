@@ -9148,7 +9148,7 @@ type DecryptRequest struct {
 	// version that is compromised or past its recipient period. The reason is recorded in the usage log and, in the last two cases, in the
 	// lifecycle log before the call returns.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// For an rsa-*-oaep key. 0 tries the newest 8 versions whose state allows it, newest first. Other ciphertexts identify their version.
+	// For an rsa-*-oaep key. 0 tries all versions whose state allows it, newest first. Other ciphertexts identify their version.
 	Version       uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Bare          *Bare  `protobuf:"bytes,6,opt,name=bare,proto3" json:"bare,omitempty"` // if set, version selects the version that encrypted the data; 0: the primary one
 	unknownFields protoimpl.UnknownFields

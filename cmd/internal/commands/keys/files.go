@@ -84,7 +84,7 @@ func decryptCommand(e *cli.Env) *cobra.Command {
 		"The --out file is written only if the whole input verifies. A pipe receives each chunk as soon as that chunk verifies, so check " +
 		"the exit code."
 	reasonFlag(c, &key.Reason)
-	versionFlag(e, c, &key.Version, "version of an rsa-*-oaep key; 0 tries the newest 8. Other ciphertexts include their key version")
+	versionFlag(e, c, &key.Version, "version of an rsa-*-oaep key; 0 tries all. Other ciphertexts include their key version")
 	return c
 }
 
