@@ -269,14 +269,17 @@ func (d *decade) work() {
 	}
 	d.desk.must(running.Wait())
 
+	observer := d.connect("web")
+	for _, name := range decadeIntermediates { // a renewal that is retried just after each step would never find a serving node
+		d.tally.outcome(name, d.awaitSteps(observer, name))
+	}
+	d.desk.must(observer.Close())
+	d.attendToAlerts() // before the applications read their credentials, which the officer may replace
+
 	clients := map[string]*client.Client{}
 	for user := range d.users {
 		clients[user] = d.connect(user) // it dials at its first call
 	}
-	for _, name := range decadeIntermediates { // a renewal that is retried just after each step would never find a serving node
-		d.tally.outcome(name, d.awaitSteps(clients["web"], name))
-	}
-	d.attendToAlerts()
 	for _, job := range d.jobs {
 		running.Go(func() error {
 			d.tally.outcome(job.name, job.run(clients[job.user]))
