@@ -149,7 +149,7 @@ func (d *decade) runRestoreGuide(collected string) {
 	guide := filepath.Join(d.desk.dir, "recovery")
 	backup := strings.TrimSpace(d.types(restoring, "backup verify --field file "+collected).out)
 	_, productionFlags, _ := strings.Cut(d.onMachine(d.taken["conclave join"], first), "conclave join")
-	runbook := manualtest.Open(d.t, "recovery.md#cluster-lost")
+	runbook := manualtest.Read(d.t, "recovery.md#cluster-lost")
 	runbook.Command("backup verify")
 	restore := runbook.Line() + productionFlags
 	for _, n := range d.nodes {

@@ -118,7 +118,7 @@ func (d *decade) addDisk(machine string) {
 }
 
 func (d *decade) addWallet(name string) {
-	rules := file(d.t, []byte(manualtest.Open(d.t, "wallets.md").Take("yaml")))
+	rules := file(d.t, []byte(manualtest.Read(d.t, "wallets.md").Take("yaml")))
 	d.types(settingUp, "wallet create --chain ethereum --rules "+rules+" "+name)
 	d.wallets = append(d.wallets, name)
 	nonce := 0

@@ -108,6 +108,12 @@ func Open(t testing.TB, name string, changed ...string) *Page {
 	return load(t, name, changed...).excerpt("", "").demand()
 }
 
+// Read is Open for a test that borrows only some of a page. Another test must run the page's commands.
+func Read(t testing.TB, name string) *Page {
+	t.Helper()
+	return load(t, name).excerpt("", "")
+}
+
 // Excerpt is Open for the commands from "conclave FROM…" up to, and without, "conclave UNTIL…". An empty string means that end of the page.
 func Excerpt(t testing.TB, name, from, until string) *Page {
 	t.Helper()
