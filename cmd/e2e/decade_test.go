@@ -92,7 +92,7 @@ func TestADecade(t *testing.T) {
 	d.attendToAlerts()
 	d.inspectVersions()
 	d.requireWholeLives()
-	d.admin.ok(t, "doctor", "--production", "--accept", strings.Join(d.accepted, ","))
+	d.admin.ok(t, append(d.page.Args("doctor --production"), "--accept", strings.Join(d.accepted, ","))...)
 	d.requireOneHistory()
 }
 
