@@ -213,7 +213,11 @@ part e2e-clients "real clusters: a generated REST client, the agent, compliance 
 
 part decade "three production nodes with 1,000 keys live through ten years, and people do only what alerts advise" \
   package=cmd/e2e tests=TestADecade seeded=yes
-part_decade() { limit=6h gotest -count=1 -v -run "$(exactly TestADecade)" ./cmd/e2e -decade.days 3660; } # a ten-year root expires
+# A ten-year root expires within these days. The test skips itself where the production page cannot be followed.
+part_decade() {
+  limit=6h gotest -count=1 -v -run "$(exactly TestADecade)" ./cmd/e2e -decade.days 3660 |
+    sed -u 's/^--- SKIP: TestADecade .*/TestADecade: NOT RUN/'
+}
 
 part upgrade-softhsm "the same upgrade on PKCS #11 devices"
 part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
@@ -226,7 +230,7 @@ part_older() {
   export CONCLAVE_RELEASES=older
   part_api
   part_replay
-  gotest -count=1 ./cmd/e2e/upgrade
+  limit=$long_limit gotest -count=1 ./cmd/e2e/upgrade # every release adds a build and two upgrades
 }
 
 part guards "the compatibility checks catch five planted breaks"
@@ -302,7 +306,7 @@ part fuzz-vault "each fuzz target of vault" fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
 part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
 
-# The whole race run takes half an hour, so each of these has a share of it. The tests of the node are shared out by their names.
+# The whole race run takes about an hour, so each of these has a share of it. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
 part race-core "all tests of cluster, fsm, hsm and internal, with the race detector"
 part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/... ./internal/...; }
