@@ -183,6 +183,9 @@ func (u *upgrade) startTheReleaseAgain(hsm string) {
 	if u.release.Level == 1 && hsm == "soft" { // 0.2 stops earlier, at the keystore that now has a post-quantum seed
 		refusal = "keystore format 3, this release reads 1"
 	}
+	if u.release.Level == 1 && hsm == "softhsm" { // 0.2 rejects unknown fields of a snapshot's header before it reads the level
+		refusal = "record 0: it is malformed or of a newer release"
+	}
 	n.server.refuses(u.t, refusal)
 	u.start(n, u.new, "")
 	u.serving()
