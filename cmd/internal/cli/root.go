@@ -122,6 +122,7 @@ func (e *Env) frame(c *cobra.Command) {
 		return
 	}
 	e.refuseWithoutLinux(c)
+	explainFlagGroups(c)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		allowDays(f)
 		if _, list := f.Value.(pflag.SliceValue); !list && f.NoOptDefVal == "" && c.Root().PersistentFlags().Lookup(f.Name) != f {
