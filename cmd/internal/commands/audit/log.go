@@ -115,7 +115,12 @@ func subject(o cli.Object) any {
 // longID are ids and serial numbers, of which the first digits tell one from another.
 var longID = regexp.MustCompile(`([0-9a-f]{8})(-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{24,})`)
 
-func shortened(text string) string { return longID.ReplaceAllString(text, "$1…") }
+// timeOrderedID is a UUID of version 7 (RFC 9562), as in the name of a KMIP object. Its first eight digits change only once a minute.
+var timeOrderedID = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{4}([0-9a-f]{8})`)
+
+func shortened(text string) string {
+	return longID.ReplaceAllString(timeOrderedID.ReplaceAllString(text, "…$1"), "$1…")
+}
 
 // LastFlag is for lists of events, which begin with the oldest, so that scripts can follow them and people read them as they happened.
 func LastFlag(c *cobra.Command, last *uint32) {
