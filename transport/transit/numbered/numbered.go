@@ -23,6 +23,9 @@ import (
 // maxObjects bounds the objects at and below a folder, because each request lists them.
 const maxObjects, pageSize = 10_000, 1000
 
+// SystemKey is the key that MariaDB needs to start, and that tables use unless they name another.
+const SystemKey = "1"
+
 // IsNumber reports whether a name is a key's number, as MariaDB writes it.
 func IsNumber(name string) bool {
 	n, err := strconv.ParseUint(name, 10, 32)
@@ -105,6 +108,12 @@ func (f Folder) Latest(number string) (Version, error) {
 		return Version{}, f.refuse(kind.KeyState, "lacks an earlier version of key %s, without which the later ones cannot be counted", number)
 	}
 	return v, nil
+}
+
+// NeededToStart reports whether an object is version 1 of the system key, which the server needs however often the key is rotated.
+func (f Folder) NeededToStart(k *vaultpb.Key) bool {
+	latest, err := f.Latest(SystemKey)
+	return err == nil && latest.first == k.GetId()
 }
 
 // Earlier returns a version of the key whose latest version is given.

@@ -33,9 +33,6 @@ import (
 // mariaDB is the one product of kmip client that does not speak KMIP. It reads its objects through Vault's API, with a token.
 const mariaDB = "mariadb"
 
-// mariaDBSystemKey is the key that MariaDB needs to start, and that tables use unless they name another.
-const mariaDBSystemKey = "1"
-
 // mariaDBSettings takes the URL, the CA's file and the token. Without both cache timeouts, the server would ask for its
 // keys again while it runs, and it aborts if that is refused, as after a suspension or when its token has expired.
 // The binary log and temporary files hold rows of encrypted tables too.
@@ -183,9 +180,9 @@ func systemKey(ctx context.Context, c *client.Client, folder string) (*vaultpb.K
 		return nil, err
 	}
 	if !f.Empty() {
-		latest, err := f.Latest(mariaDBSystemKey)
+		latest, err := f.Latest(numbered.SystemKey)
 		if kind.Of(err) == kind.NotFound {
-			return nil, cli.BadArgument(fmt.Sprintf("folder %s has objects, but none that is named %s", folder, mariaDBSystemKey),
+			return nil, cli.BadArgument(fmt.Sprintf("folder %s has objects, but none that is named %s", folder, numbered.SystemKey),
 				"another --folder; or, for a server without encrypted data: "+
 					suggest.Command("conclave kmip create 1 --folder %s", folder))
 		}
@@ -197,7 +194,7 @@ func systemKey(ctx context.Context, c *client.Client, folder string) (*vaultpb.K
 			Type: ttlv.ObjectSymmetricKey, Format: ttlv.FormatRaw, Algorithm: ttlv.AlgorithmAES, Bits: 256,
 			UsageMask: ttlv.UsageEncrypt | ttlv.UsageDecrypt,
 		},
-		Attributes: []*vaultpb.ObjectAttribute{{Name: fsm.AttributeName, Type: uint32(ttlv.TypeText), Value: []byte(mariaDBSystemKey)}},
+		Attributes: []*vaultpb.ObjectAttribute{{Name: fsm.AttributeName, Type: uint32(ttlv.TypeText), Value: []byte(numbered.SystemKey)}},
 	})
 	return reply.GetKey(), err
 }

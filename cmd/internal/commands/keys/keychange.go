@@ -76,13 +76,17 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if deactivates := advice.Lasting(req) != "" && !advice.Urgent(req); deactivates {
 			impact.WarnOfDeactivation(cmd.Context(), e, c, name, req.GetVersion(), time.Now())
 		}
+		retires := ch.restricts && !advice.Urgent(req)
+		if retires {
+			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name)...)
+		}
 		if preview.Dry {
 			if err := preview.Show(cmd.Context(), e, c, name, req.GetVersion()); err != nil {
 				return err
 			}
 			return checkChange(cmd.Context(), c, req)
 		}
-		if ch.restricts && !advice.Urgent(req) {
+		if retires {
 			impact.Say(e, impact.OfKey(cmd.Context(), c, name, req.GetVersion()))
 		}
 		if what, err := advice.EndsRevoking(cmd.Context(), c, req); err != nil {
