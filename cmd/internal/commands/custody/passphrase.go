@@ -35,6 +35,9 @@ func (f *IdentityFlag) Register(cmd *cobra.Command, usage string) {
 // Open opens the identity; nil if none was given. The caller wipes it.
 func (f *IdentityFlag) Open(env Env) (*custodian.Holder, error) {
 	if f.path == "" {
+		if f.phrase.given() { // earlier releases accept this, so it is not an error
+			fmt.Fprintln(env.Stderr(), "warning: the passphrase is ignored, because --identity is not given")
+		}
 		return nil, nil
 	}
 	return f.phrase.openOne(env, f.path)
