@@ -3,16 +3,17 @@ package advice
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/transit/numbered"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// StopsMariaDB warns before a key is retired that a MariaDB server would need even after it has re-encrypted all of its data.
+// StopsMariaDB warns about restricting a key that a MariaDB server would need even after it has re-encrypted all of its data.
 // The result is empty for any other key, and if the key or its folder cannot be read. Dependants warns about every KMIP object.
-func StopsMariaDB(ctx context.Context, c vaultpb.KeysClient, name string) []Finding {
-	ctx, cancel := context.WithTimeout(ctx, KeyPatience)
+func StopsMariaDB(ctx context.Context, c vaultpb.KeysClient, name string, patience time.Duration) []Finding {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
 	k := reply.GetKey()

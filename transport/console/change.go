@@ -277,7 +277,7 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 	} else if view.Stops {
 		q := &vaultpb.ListDependantsRequest{Name: req.GetName(), Version: req.GetVersion()}
 		view.Findings = advice.AskDependants(v.ctx(), v, q, advice.KeyPatience).Findings()
-		view.Findings = append(advice.StopsMariaDB(v.ctx(), v, req.GetName()), view.Findings...)
+		view.Findings = append(advice.StopsMariaDB(v.ctx(), v, req.GetName(), advice.KeyPatience), view.Findings...)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/transit/numbered"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -102,6 +103,7 @@ conclave kmip restore brings it back. KEY is the name of its key, as conclave km
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key = e.Flags.RequestID, args[0]
 			name := warnOfNumber(cmd.Context(), e, c, args[0])
+			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name, advice.KeyPatience)...)
 			if preview.Dry {
 				return preview.Show(cmd.Context(), e, c, name, 0)
 			}

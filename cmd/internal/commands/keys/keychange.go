@@ -77,8 +77,8 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			impact.WarnOfDeactivation(cmd.Context(), e, c, name, req.GetVersion(), time.Now())
 		}
 		retires := ch.restricts && !advice.Urgent(req)
-		if retires {
-			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name)...)
+		if retires || preview.Dry {
+			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name, advice.KeyPatience)...)
 		}
 		if preview.Dry {
 			if err := preview.Show(cmd.Context(), e, c, name, req.GetVersion()); err != nil {
@@ -171,6 +171,7 @@ func checkChange(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyRe
 // warnAfterwards follows an urgent change, so that not even the report of its success waits for the answer.
 func warnAfterwards(ctx context.Context, e *cli.Env, c *client.Client, q *vaultpb.ListDependantsRequest) {
 	impact.Warn(e, advice.AskDependants(ctx, c, q, advice.UrgentPatience))
+	impact.SayFindings(e, advice.StopsMariaDB(ctx, c, q.GetName(), advice.UrgentPatience)...)
 }
 
 func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {
