@@ -36,7 +36,7 @@ func (f *IdentityFlag) Register(cmd *cobra.Command, usage string) {
 func (f *IdentityFlag) Open(env Env) (*custodian.Holder, error) {
 	if f.path == "" {
 		if f.phrase.given() { // earlier releases accept this, so it is not an error
-			fmt.Fprintln(env.Stderr(), "warning: the passphrase is ignored, because --identity is not given")
+			sayf(env, "warning: the passphrase is ignored, because --identity is not given")
 		}
 		return nil, nil
 	}
