@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // sandbox is a directory in which the tests run scripts.
@@ -18,6 +20,7 @@ type sandbox string
 // Each part notes in ../ran that it ran, and then runs the script ../NAME.sh if a test has written one.
 func newSandbox(t *testing.T) sandbox {
 	t.Helper()
+	testgate.NeedProgram(t, "git")
 	s := sandbox(filepath.Join(t.TempDir(), "checkout"))
 	for _, name := range []string{
 		"test.sh", "fuzz.sh", "release.sh", "test/table.sh", "test/full.sh", "test/run.sh",
@@ -177,7 +180,7 @@ func TestABrokenPackageHidesNoOther(t *testing.T) {
 	s.add(t, "real.sh", checkout(t).bash(t, "cat scripts/test/table.sh scripts/test/parts.sh"))
 	s.add(t, "program/wrong.go", "package wrong\n")
 	if got := s.bash(t, ". ./real.sh; module=example.com/m; packages"); !strings.HasSuffix(got, "./lib\n./program\n./protocol\n") {
-		t.Errorf("the quick run would test:\n%s", got)
+		t.Errorf("the parts would test:\n%s", got)
 	}
 }
 
@@ -229,6 +232,14 @@ func TestAReleaseNeedsEveryPartOnItsOwnCommit(t *testing.T) {
 	outputHas(t, s.bash(t, release), accepted)
 	s.commit(t)
 	outputHas(t, s.bash(t, release), "on another commit"+refused)
+}
+
+// Without the variable, internal/testgate would let a part skip the long tests.
+func TestAPartTellsItsTestsItsName(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.add(t, "../suite.sh", "echo $CONCLAVE_PART >>../ran")
+	s.runs(t, runner+"suite", "suite suite exit 0")
 }
 
 func TestTheRunnerRefusesWrongArguments(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 )
 
@@ -36,11 +37,7 @@ func TestTLS12HasOnlyAEADWithForwardSecrecy(t *testing.T) {
 }
 
 func TestTLS12WithOpenSSLAndCurl(t *testing.T) {
-	for _, program := range []string{"openssl", "curl"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip(err)
-		}
-	}
+	testgate.NeedProgram(t, "openssl", "curl")
 	s, dir := newSolo(t), t.TempDir()
 	s.tls12 = true
 	s.serve()

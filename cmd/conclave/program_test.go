@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // asProgram in the environment makes the test binary the conclave program, so that the tests need no second build.
@@ -20,7 +22,7 @@ func TestMain(m *testing.M) {
 	if slices.Contains(os.Environ(), asProgram) {
 		main()
 	}
-	os.Exit(m.Run())
+	os.Exit(testgate.Long(m).Run())
 }
 
 // shell runs the program in a directory, with no other environment than env.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // program is the binary under test. long asks for the slower forms.
@@ -25,5 +26,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	m.Run()
+	// The short tests are a user's first hour, and the recovery that the security model cites.
+	os.Exit(testgate.Long(m).AllBut("TestCommon", "TestSealedUntilCustodiansCome", "TestAllIsLost").Run())
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/hsmtest"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // initializedOn makes a token of the module, without node keys.
@@ -210,7 +211,7 @@ func TestNewFirmware(t *testing.T) {
 	before := withManners(t, "IV_APPENDED=16", "NO_ECDH")
 	token, opt := createOn(t, before)
 	key, public := bytes.Repeat([]byte{7}, hsm.DataKeySize), token.Exchange().PublicKey()
-	for _, opt.Module = range []string{modulePath(t, "softhsm2", softHSMPaths), before} {
+	for _, opt.Module = range []string{testgate.NeedFile(t, "softhsm2", softHSMPaths...), before} {
 		wrapped, err := token.Storage().WrapDataKey(t.Context(), 1, key)
 		is(t, "wrapping", err, nil)
 		token = reopen(t, token, opt)

@@ -67,7 +67,7 @@ func buildFaults(dir string) error {
 		}
 	}
 	if real == "" {
-		return fmt.Errorf("none of %v is there: install the package softhsm2", softHSMPaths)
+		return nil // sweep ends each test that needs the module
 	}
 	controls, module := filepath.Join(dir, "control"), filepath.Join(dir, "faults.so")
 	file, err := os.OpenFile(controls, os.O_RDWR|os.O_CREATE, 0o600)

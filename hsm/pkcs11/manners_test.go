@@ -12,13 +12,14 @@ import (
 	"github.com/conclave-vault/conclave/hsm/hsmtest"
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // withManners builds SoftHSM with the manners of another device.
 func withManners(t *testing.T, manners ...string) (module string) {
 	t.Helper()
 	module = filepath.Join(t.TempDir(), "manners.so")
-	args := []string{"-shared", "-fPIC", "-Wall", "-Werror", fmt.Sprintf("-DREAL=%q", modulePath(t, "softhsm2", softHSMPaths)), "-o", module}
+	args := []string{"-shared", "-fPIC", "-Wall", "-Werror", fmt.Sprintf("-DREAL=%q", testgate.NeedFile(t, "softhsm2", softHSMPaths...)), "-o", module}
 	for _, m := range manners {
 		args = append(args, "-D"+m)
 	}

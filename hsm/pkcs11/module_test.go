@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // Where the modules of the tests are: Debian and its derivatives, by the packages softhsm2 and libnss3.
@@ -44,7 +45,7 @@ var softHSM struct {
 }
 
 func TestMain(m *testing.M) {
-	code, err := withSoftHSM(m.Run)
+	code, err := withSoftHSM(testgate.Long(m).Run)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
@@ -92,8 +93,9 @@ func inMemory() string {
 
 // sweep removes the tokens of a test when it has ended: SoftHSM reads all that there are at each C_Initialize, and would be slower with every test.
 func sweep(t testing.TB) {
+	module := testgate.NeedFile(t, "softhsm2", softHSMPaths...)
 	t.Cleanup(func() {
-		if !pkcs11.Idle(modulePath(t, "softhsm2", softHSMPaths)) || !pkcs11.Idle(faultModule.module) {
+		if !pkcs11.Idle(module) || !pkcs11.Idle(faultModule.module) {
 			return // a test inside another one that has tokens open
 		}
 		made, err := filepath.Glob(filepath.Join(softHSM.tokens, "*"))
@@ -108,17 +110,6 @@ func sweep(t testing.TB) {
 	})
 }
 
-func modulePath(t testing.TB, debianPackage string, paths []string) string {
-	t.Helper()
-	for _, path := range paths {
-		if _, err := os.Stat(path); err == nil {
-			return path
-		}
-	}
-	t.Fatalf("none of %v is there: install the package %s", paths, debianPackage)
-	return ""
-}
-
 var labels atomic.Uint32
 
 // unmade names a token that is not there yet.
@@ -126,7 +117,7 @@ func unmade(t testing.TB) pkcs11.Options {
 	t.Helper()
 	sweep(t)
 	return pkcs11.Options{
-		Module: modulePath(t, "softhsm2", softHSMPaths), Label: fmt.Sprintf("node %d", labels.Add(1)),
+		Module: testgate.NeedFile(t, "softhsm2", softHSMPaths...), Label: fmt.Sprintf("node %d", labels.Add(1)),
 		Environment: softHSM.environment,
 	}
 }

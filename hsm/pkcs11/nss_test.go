@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/internal/selftest"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // TestModuleRefused: NSS softokn takes every attribute and enforces few. The refusal names the module and everything that is wrong. That its
@@ -51,7 +52,7 @@ func TestModuleRefused(t *testing.T) {
 // nss prepares an empty token of NSS softokn.
 func nss(t *testing.T) pkcs11.Options {
 	t.Helper()
-	opt := pkcs11.Options{Module: modulePath(t, "libnss3", nssPaths), Label: "NSS Certificate DB"}
+	opt := pkcs11.Options{Module: testgate.NeedFile(t, "libnss3", nssPaths...), Label: "NSS Certificate DB"}
 	settings := fmt.Sprintf("configdir='sql:%s' certPrefix='' keyPrefix='' secmod='secmod.db' flags=", t.TempDir())
 	if err := pkcs11.SetReserved(opt.Module, settings); err != nil {
 		t.Fatal(err)

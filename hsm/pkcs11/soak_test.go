@@ -18,6 +18,9 @@ const mostGrowth = 8
 // TestSoak keeps thousands of keys open, and unwraps and destroys tens of thousands beside them: no object stays, and the heap
 // grows by what SoftHSM does not give back and no more. CONCLAVE_LONG=1: 100,000 and a million.
 func TestSoak(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a soak that is cut short shows nothing")
+	}
 	cached, unwraps := hsmtest.Sizes()
 	d := newDevice(t)
 	token := d.Token

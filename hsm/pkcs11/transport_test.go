@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 func runTransport(t *testing.T, module string) {
@@ -35,7 +36,7 @@ func TestImportAndExport(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	runTransport(t, modulePath(t, "softhsm2", softHSMPaths))
+	runTransport(t, testgate.NeedFile(t, "softhsm2", softHSMPaths...))
 }
 
 func sampleOf(t *testing.T, alg hsm.Algorithm) (der, spki []byte) {

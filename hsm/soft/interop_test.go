@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // bindKnown wraps material under m without the token.
@@ -38,9 +39,9 @@ func openKnown(t testing.TB, token *soft.Token, m *hsm.Master, secret []byte) ke
 	return key
 }
 
-// openssl runs the tool; a missing one fails the test.
 func openssl(t *testing.T, args ...string) []byte {
 	t.Helper()
+	testgate.NeedProgram(t, "openssl")
 	out, err := exec.Command("openssl", args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("openssl %s: %v\n%s", strings.Join(args, " "), err, out)

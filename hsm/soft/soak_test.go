@@ -14,6 +14,9 @@ const mostGrowth = 4
 // TestSoak keeps thousands of keys open, and opens and releases tens of thousands beside them: nothing stays, neither on the heap nor in the
 // locked memory. CONCLAVE_LONG=1: 100,000 and a million.
 func TestSoak(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a soak that is cut short shows nothing")
+	}
 	cached, unwraps := hsmtest.Sizes()
 	token, _ := create(t, cheap())
 	if err := token.ImportMaster(t.Context(), testMaster(t, 1), nil); err != nil {

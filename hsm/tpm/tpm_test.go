@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm/tpm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 var secret = []byte("thirty-two bytes of a keystore's")
@@ -33,6 +34,7 @@ func must(t *testing.T, err error) {
 
 func start(t *testing.T, dir string) (device tpm.Device, stop func()) {
 	t.Helper()
+	testgate.NeedProgram(t, "swtpm")
 	stop, err := swtpm.Start(t.Context(), dir)
 	must(t, err)
 	t.Cleanup(stop)

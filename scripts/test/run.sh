@@ -1,6 +1,7 @@
 # Runs parts, each in a process of its own.
 
 perform() {
+  export CONCLAVE_PART=$1 # internal/testgate then fails a test that would be skipped by accident
   if declare -F "part_$1" >/dev/null; then "part_$1"
   elif [ -n "${row[$1.fuzz]:-}" ]; then ./scripts/fuzz.sh ${row[$1.fuzz]}
   else run_package "$1"

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -18,7 +19,7 @@ func run(m *testing.M) int {
 	t := &stage{}
 	defer t.end()
 	t.serve()
-	return m.Run()
+	return testgate.Long(m).Run()
 }
 
 // stage is a test that runs around all others.

@@ -13,6 +13,9 @@ import (
 
 // TestCampaign runs a short one: everything in it is real, only shorter. It must find nothing, and must have looked.
 func TestCampaign(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	binary, err := harness.Program(t.Context())
 	if err != nil {
 		t.Fatal(err)

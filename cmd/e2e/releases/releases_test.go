@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // checkout makes a small repository with one commit, changes into it, and returns that commit. Its program prints "released".
 func checkout(t *testing.T) releases.Release {
 	t.Helper()
+	testgate.NeedProgram(t, "git")
 	t.Chdir(t.TempDir())
 	write(t, "go.mod", "module example\n")
 	write(t, "cmd/e2e/releases/doc.go", "package releases\n")

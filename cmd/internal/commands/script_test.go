@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -38,7 +39,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){
+	testscript.Main(testgate.Long(m), map[string]func(){
 		"conclave": func() {
 			completion := 15 * time.Second // what is completed is asked here, on machines that do much else; how long it may take, elsewhere
 			if d, err := time.ParseDuration(os.Getenv("COMPLETION")); err == nil {
@@ -104,6 +105,11 @@ func setup(env *testscript.Env) error {
 	script, err := os.ReadFile(filepath.Join("testdata", filepath.Base(t.Name())+".txtar"))
 	if err == nil && testing.Short() && bytes.HasPrefix(script, []byte("[short] skip")) {
 		return nil // the script is about to skip itself, so it needs no cluster
+	}
+	for _, program := range []string{"openssl", "ssh-keygen"} {
+		if bytes.Contains(script, []byte("exec "+program+" ")) {
+			testgate.NeedProgram(t, program)
+		}
 	}
 	var names []fsm.NodeID
 	if list, err := os.ReadFile(filepath.Join(env.WorkDir, "nodes")); err == nil {

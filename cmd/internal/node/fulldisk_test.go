@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 )
@@ -46,8 +47,9 @@ func withMounts(t *testing.T, f func(t *testing.T)) {
 	case errors.As(err, &exit):
 		t.Fatalf("%s", out)
 	case err != nil:
-		t.Fatalf("this test fills small file systems and must mount them in a user namespace, which this machine refuses: %v "+
-			"(in a container: --security-opt seccomp=unconfined; sysctl kernel.unprivileged_userns_clone, kernel.apparmor_restrict_unprivileged_userns)", err)
+		testgate.Missing(t, fmt.Sprintf("a user namespace to mount small file systems, which this machine refuses: %v "+
+			"(in a container: --security-opt seccomp=unconfined; "+
+			"sysctl kernel.unprivileged_userns_clone, kernel.apparmor_restrict_unprivileged_userns)", err))
 	}
 	t.Logf("%s", out)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm/pkcs11"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 func TestNoWayInRepeatsARefusedPIN(t *testing.T) {
-	module, err := token.FindSoftHSM(token.SoftHSMModules)
-	noError(t, err)
+	module := testgate.NeedFile(t, "softhsm2", token.SoftHSMModules...)
 	for _, level := range []string{"keys in device", "sealed keystore"} {
 		t.Run(level, func(t *testing.T) {
 			env, err := token.SoftHSM(t.TempDir())

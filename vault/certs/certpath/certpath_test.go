@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/vault/certs/certpath"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
@@ -21,9 +22,7 @@ type workshop struct {
 }
 
 func newWorkshop(t *testing.T) workshop {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("needs openssl")
-	}
+	testgate.NeedProgram(t, "openssl")
 	w := workshop{t, t.TempDir()}
 	w.run("openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out leaf.key")
 	return w

@@ -16,15 +16,14 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // made runs a script in a new folder, and returns a function that reads the files there.
 func made(t *testing.T, program, script string) func(name string) []byte {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skip("needs " + program)
-	}
+	testgate.NeedProgram(t, program)
 	c := exec.Command("sh", "-ec", script)
 	c.Dir = t.TempDir()
 	if out, err := c.CombinedOutput(); err != nil {

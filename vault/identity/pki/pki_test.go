@@ -25,6 +25,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
@@ -98,6 +99,7 @@ func TestAuthoritiesFollowEachOther(t *testing.T) {
 	_, err = n.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now})
 	must(t, err)
 
+	testgate.NeedProgram(t, "openssl")
 	dir := t.TempDir()
 	write := func(name string, all ...*x509.Certificate) string {
 		var text []byte

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -33,7 +34,7 @@ import (
 // TestMain hardens the process before the tests do, so that what this machine cannot do is in no test's output.
 func TestMain(m *testing.M) {
 	harden.Holder(io.Discard)
-	os.Exit(m.Run())
+	os.Exit(testgate.Long(m).Run())
 }
 
 // terminal is the command line of a test: output as JSON, answers prepared.

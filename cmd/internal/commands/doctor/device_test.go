@@ -11,16 +11,18 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // TestDevice: a PKCS#11 token is opened as the server would open it.
 func TestDevice(t *testing.T) {
+	module := testgate.NeedFile(t, "softhsm2", token.SoftHSMModules...)
 	c := healthy(t)
 	dir := t.TempDir()
 	conf := filepath.Join(dir, "softhsm2.conf")
 	must(t, os.WriteFile(conf, []byte("directories.tokendir = "+dir+"\n"), 0o600))
 	c.cfg.HSM.Type, c.cfg.HSM.PKCS11 = config.PKCS11Type, config.PKCS11{
-		Module: "/usr/lib/softhsm/libsofthsm2.so", Token: "doctor", Environment: map[string]string{"SOFTHSM2_CONF": conf},
+		Module: module, Token: "doctor", Environment: map[string]string{"SOFTHSM2_CONF": conf},
 	}
 	t.Setenv("SOFTHSM2_CONF", conf) // the environment of the process is as before when the test ends
 	is(t, checkHSM(t.Context(), c.cfg), Fail, "doctor", "conclave hsm init")

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/tpm"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
 	"github.com/conclave-vault/conclave/hsm/tpm/tpmtest"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // earlierRelease seals under any root key.
@@ -23,6 +24,7 @@ func (e earlierRelease) Seal(secret []byte) ([]byte, string, error) {
 }
 
 func TestAKeystoreThatPowerCutsCanLockOut(t *testing.T) {
+	testgate.NeedProgram(t, "swtpm")
 	c := healthy(t)
 	t.Chdir(t.TempDir()) // keeps the socket's path short
 	stop, err := swtpm.Start(t.Context(), ".")

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 func TestATPMIsSuggested(t *testing.T) {
@@ -21,6 +22,7 @@ func TestATPMIsSuggested(t *testing.T) {
 }
 
 func TestEachStepOfSealingIsReported(t *testing.T) {
+	testgate.NeedProgram(t, "swtpm")
 	c, dir := healthy(t), t.TempDir()
 	c.device = func(string) (uint64, error) { return 0, nil } // the PIN shares the data directory's disk
 	settings := &c.cfg.HSM.Soft

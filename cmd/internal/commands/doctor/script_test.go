@@ -17,10 +17,11 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/doctor"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/server"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"conclave": func() {
+	testscript.Main(testgate.Long(m), map[string]func(){"conclave": func() {
 		os.Exit(cli.Run(context.Background(), cli.Deps{
 			Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
 			Commands: commands.With(func(env *cli.Env) []*cobra.Command {

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -150,6 +151,7 @@ func takes(alg hsm.Algorithm, file []byte) error {
 
 func openssl(t *testing.T, in []byte, args ...string) []byte {
 	t.Helper()
+	testgate.NeedProgram(t, "openssl")
 	c := exec.Command("openssl", args...)
 	c.Stdin = bytes.NewReader(in)
 	out, err := c.Output()

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/ProtonMail/go-crypto/openpgp/armor"
+
+	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
 // text ends in the longest line that is signed in clear.
@@ -40,6 +42,7 @@ var forms = map[string]func(openPGPKey, time.Time) ([]byte, error){
 
 // TestGpgvAccepts signatures of three lengths, so with every padding of base64. Each is the same when it is made again.
 func TestGpgvAccepts(t *testing.T) {
+	testgate.NeedProgram(t, "gpgv")
 	for _, bits := range []int{2048, 2056, 2064} {
 		k, dir := newKey(t, bits), t.TempDir()
 		files := map[string][]byte{"text": []byte(text), "other": []byte(text + "x")}

@@ -1,0 +1,58 @@
+package testgate
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+// Runner is a [testing.M].
+type Runner interface{ Run() int }
+
+// Suite is the tests of a package that has long ones.
+type Suite struct {
+	m     Runner
+	short string // the pattern of the only tests that run under -short; empty if each test decides for itself
+}
+
+// Long returns tests that run as under -short, unless the caller asks for the long ones:
+//
+//	func TestMain(m *testing.M) { os.Exit(testgate.Long(m).Run()) }
+func Long(m Runner) Suite { return Suite{m: m} }
+
+// AllBut declares every test long except those named, so that they need not skip themselves. A -run flag overrides it.
+func (s Suite) AllBut(short ...string) Suite {
+	s.short = "^(" + strings.Join(short, "|") + ")$"
+	return s
+}
+
+// Run runs the tests, and returns the exit code.
+func (s Suite) Run() int {
+	if err := s.choose(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return s.m.Run()
+}
+
+func (s Suite) choose() error {
+	flag.Parse()
+	given := map[string]bool{}
+	flag.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	named := given["test.run"] || given["test.list"]
+	if chosen := named || given["test.short"] || os.Getenv("CONCLAVE_LONG") != ""; !chosen {
+		if part() != "" {
+			return fmt.Errorf("the part %s would skip the long tests; give go test either -short=false or -short", part())
+		}
+		fmt.Println("The long tests are skipped. To run them: go test -short=false -timeout 1h")
+		if err := flag.Set("test.short", "true"); err != nil {
+			return err
+		}
+	}
+	if testing.Short() && !named {
+		return flag.Set("test.run", s.short)
+	}
+	return nil
+}
