@@ -31,9 +31,6 @@ func TestUrgencies(t *testing.T) {
 
 // A backup schedule learns of changes from their events. The corpus has entries from the tests of the latest release.
 func TestAdministrativeChangesHaveAdministrativeEvents(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	// These record nothing when they forget a used join token, or count a refusal that does not stop the wallet yet.
 	silent := []fsm.Action{"key.due", "key.count-refusal"}
 	all := releases.Upgradable()

@@ -281,21 +281,6 @@ func TestTheTrustedCorePageCitesWhatExists(t *testing.T) {
 	citesWhatExists(t, readFile(t, trustedCorePage))
 }
 
-func TestTheSecurityModelNamesATestForEachGuarantee(t *testing.T) {
-	page := readFile(t, "../docs/design/security-model.md")
-	citesWhatExists(t, page)
-	_, section, found := strings.Cut(page, "| Guarantee | Tests |\n|---|---|\n")
-	if !found {
-		t.Fatal("the page has no table of guarantees")
-	}
-	table, _, _ := strings.Cut(section, "\n\n")
-	for row := range strings.Lines(table) {
-		if !slices.ContainsFunc(codeSpans(row), testName.MatchString) {
-			t.Errorf("no test is named in %s", row)
-		}
-	}
-}
-
 // citesWhatExists looks for each test in the package of the path that was cited last before it.
 func citesWhatExists(t *testing.T, page string) {
 	t.Helper()

@@ -12,20 +12,24 @@ export GOGC=${GOGC:-400}
 # The longer one is for tests that build foreign programs, or run with the race detector.
 limit=25m long_limit=60m
 [ -z "${CONCLAVE_LONG:-}" ] || limit=6h long_limit=6h # the long forms include hours of virtual time
-gotest() { go test -vet=off -timeout "$limit" "$@"; }
+
+# gotest asks for the long tests, unless its caller passes -short. See internal/testgate.
+gotest() { go test -vet=off -timeout "$limit" -short=false "$@"; }
 
 # exactly NAME… prints a pattern for -run and -skip. Without names it matches no test.
 exactly() { local IFS='|'; echo "^($*)\$"; }
 
+every_package() { go list -e ./... | sed "s|^$module|.|"; }
+
 # packages prints all but the end-to-end tests, which have parts of their own. The slowest come first, and the others fill the second core.
 packages() {
   local slowest=("$node" ./cmd/internal/commands ./cluster ./transport ./fsm)
-  { printf '%s\n' "${slowest[@]}"; go list -e ./... | sed "s|^$module|.|"; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
+  { printf '%s\n' "${slowest[@]}"; every_package; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
 }
 
 # The quick run.
 
-quick=(format generated short)
+quick=(format generated core)
 
 part format "gofmt has nothing to change"
 part_format() {
@@ -37,23 +41,36 @@ part_format() {
 part generated "the generated code is that of the .proto files, by its checksums"
 part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "run make generate, and commit what it writes"; return 1; }; }
 
-# More packages run at a time than there are cores, because many tests wait. A soak that is cut short says nothing.
+# Linking a test program takes longer than most short tests, so the quick run chooses packages. The slowest come first.
+# scripts/guarantees_test.go checks that they include the tests which the security model cites.
+core=(
+  "$node" ./cmd/internal/commands ./cluster ./fsm ./hsm/pkcs11 ./hsm/soft ./hsm ./cluster/lease ./transport/pipeline
+  ./vault ./vault/guard ./vault/policy ./vault/wallet ./vault/replica
+  ./vault/custody/{ceremony,seal,backup} ./vault/audit/{journal,proof,usage}
+)
+
+# More packages run at a time than there are cores, because many tests wait.
+shortened() { gotest -p $(($(nproc) + 2)) -short "$@"; }
+
 # The end-to-end tests are not taken from Go's cache, which does not see the program that they run.
-part short "the short tests of every package; a user's first hour with a real cluster" seeded=yes
-part_short() {
+part core "the short tests of the core packages; a user's first hour with a real cluster, and its recovery" seeded=yes
+part_core() {
   local code=0
   go build ./cmd/internal/... # once, for both
-  gotest -count=1 -short -parallel 4 -run "$(exactly TestCommon TestSealedUntilCustodiansCome)" ./cmd/e2e &
-  gotest -p $(($(nproc) + 2)) -short -skip '^TestSoak$' $(packages) || code=1
+  shortened -count=1 -parallel 4 ./cmd/e2e &
+  shortened "${core[@]}" || code=1
   wait $! || code=1
   return $code
 }
+
+part short "the short tests of all other packages" seeded=yes
+part_short() { shortened $(every_package | grep -vxFf <(printf '%s\n' ./cmd/e2e "${core[@]}")); }
 
 # Real processes.
 
 part e2e "real clusters: attacks, faults, lost disks, devices, the examples of the manual" seeded=yes
 part_e2e() {
-  local name elsewhere=(TestSealedUntilCustodiansCome)
+  local name elsewhere=(TestSealedUntilCustodiansCome TestAllIsLost) # core runs these in full
   for name in $(having package cmd/e2e); do elsewhere+=(${row[$name.tests]}); done
   gotest -count=1 -parallel 4 -skip "$(exactly "${elsewhere[@]}")" ./cmd/e2e # four at a time, because they often wait
 }

@@ -81,9 +81,6 @@ func (r *race) client(id fsm.NodeID, until time.Time) {
 // TestClientsRaceForTheLastOfAWalletsLimit while nodes are cut off and leaders are killed. The signatures that they get can spend exactly
 // the limit together: never more, and no less once every call that failed was repeated.
 func TestClientsRaceForTheLastOfAWalletsLimit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.persistent = true
