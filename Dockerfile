@@ -8,7 +8,6 @@ ARG REVISION=unknown
 ARG CREATED=unknown
 LABEL org.opencontainers.image.title="Conclave" \
       org.opencontainers.image.description="A node of a distributed, replicated key vault cluster" \
-      org.opencontainers.image.source="https://github.com/conclave-vault/conclave" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \

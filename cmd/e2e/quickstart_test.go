@@ -2,14 +2,63 @@ package e2e_test
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
+
+// The go command deletes the program that it ran, and does not pass signals on. A terminal sends Ctrl-C to the whole process group.
+func TestTheReadmeStartsAClusterFromACheckout(t *testing.T) {
+	t.Parallel()
+	const buildTime = 10 * time.Minute // allows for an empty cache
+	_, blocks, _ := strings.Cut(string(read(t, "../../README.md")), "```\n")
+	command, _, _ := strings.Cut(blocks, "\n```")
+	state := t.TempDir()
+	dir := filepath.Join(state, "conclave", "dev")
+	reader := caller{env: map[string]string{}, dir: t.TempDir()}
+	for _, use := range []string{"conclave key create kept --algorithm ed25519", "echo hello | conclave sign kept"} {
+		cmd := exec.Command("bash", "-c", "exec "+command)
+		cmd.Dir, cmd.Env = "../..", append(os.Environ(), "XDG_STATE_HOME="+state)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		process, err := harness.Start(cmd)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			if process.Running() {
+				_ = syscall.Kill(-process.Pid(), syscall.SIGKILL) // the nodes end with dev
+			}
+		})
+		if err := process.Await(t.Context(), buildTime+formTime, readyLine); err != nil {
+			t.Fatal(err)
+		}
+		d := &devCluster{process: process, cluster: cluster{dir: dir}}
+		if err := d.look(); err != nil {
+			t.Fatal(err)
+		}
+		pids := d.pids()
+		reader.bash(t, ". "+dir+"/env.sh\ntest $(command -v conclave) = "+dir+"/bin/conclave\n"+use)
+
+		if err := syscall.Kill(-process.Pid(), syscall.SIGINT); err != nil {
+			t.Fatal(err)
+		}
+		// The go command prints "exit status" or "signal" if the program fails.
+		if _, err := process.Wait(stopTime); err != nil || !strings.HasSuffix(process.Stderr(), "the same cluster again\n") {
+			t.Errorf("after Ctrl-C: %v\n%s", err, process.Stderr())
+		}
+		if d.gone(t, pids); len(pids) != 3 {
+			t.Errorf("the nodes were %v", pids)
+		}
+	}
+}
 
 // TestQuickStart runs the page in a shell that starts without credentials, and checks the exit codes and output that it promises.
 // It then runs the README's examples, which must print the lines that they show, in that order.

@@ -49,7 +49,6 @@ Section: admin
 Priority: optional
 Depends: libc6 (>= ${glibc#GLIBC_}), systemd
 Installed-Size: $(find "$root/usr" -type f -printf '%s\n' | awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }')
-Homepage: https://github.com/conclave-vault/conclave
 Description: distributed, replicated key vault
  Makes, keeps, uses, rotates and destroys cryptographic keys on several machines
  at once. Custodians share the master key, and nobody opens it alone.
