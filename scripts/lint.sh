@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Release 0.5. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
-baseline=057f50653f978de33e9579df01c7f4b13e54dd71
+# Release 0.6. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
+baseline=bb59d5755ad42f192d4644ea67ee4092a046eda5
 git cat-file -e "$baseline^{commit}" 2>/dev/null ||
   { echo "this check needs commit ${baseline:0:8} from the git history; use a full clone, or run git fetch --unshallow" >&2; exit 1; }
 

@@ -140,6 +140,11 @@ func dataDirectoryServes(s *shell, release releases.Release) {
 	}
 	s.serve()
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
+	if release.Level >= 5 {
+		s.signOffsStand()
+		s.prints("key dependants inherited --field items.0.callers.0.count", "1") // only the removed node's summary has it
+		s.level5Works()
+	}
 	if release.Level >= 4 {
 		s.callersAreRemembered()
 		s.prints("key show held -o json", `"destruction_held_for":"asked"`)
@@ -171,6 +176,10 @@ func backupRestores(s *shell, release releases.Release) {
 	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
 	s.serve()
 	s.keysWork()
+	if release.Level >= 5 {
+		s.settingsAreRestored()
+		s.level5Works()
+	}
 	if release.Level >= 4 {
 		s.level4Works()
 	}

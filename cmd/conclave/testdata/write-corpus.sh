@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Has a released program write the files that users keep: write-corpus.sh PROGRAM DIRECTORY. See README.md beside this file.
-# It runs one node on two loopback ports (API_PORT, CLUSTER_PORT) and needs curl, jq and openssl.
+# It runs one node on two loopback ports (API_PORT, CLUSTER_PORT), and for a while a second one on the next two. It needs curl, jq and
+# openssl.
 set -euo pipefail
 program=$(realpath "$1") out=$(realpath -m "$2")
 [ ! -e "$out" ] || { echo "$out exists, and a corpus is never regenerated" >&2; exit 1; }
 conclave() { "$program" "$@"; }
 until_ok() { for _ in $(seq 500); do "$@" >/dev/null 2>&1 && return; sleep 0.25; done; "$@"; }
-work=$(mktemp -d) server='' plugin=''
-trap 'kill $server $plugin 2>/dev/null || true; rm -rf "$work"' EXIT
+work=$(mktemp -d) server='' plugin='' second=''
+trap 'kill $server $plugin $second 2>/dev/null || true; rm -rf "$work"' EXIT
 cd "$work"
 umask 077
 mkdir -p corpus/{aws,custodians,kmip,log,made,tang,wallets} backups archive
@@ -33,7 +34,7 @@ echo 'the passphrase of a test' >passphrase
 for name in alice bob carol; do conclave custodian new --batch --name $name --out $name.identity; done
 cp alice.identity corpus/custodians/without-share.identity
 all=(--batch --identity alice.identity --identity bob.identity --identity carol.identity)
-words=$(conclave ceremony generate --batch --threshold 2 --custodian={alice,bob,carol}.identity.pub 2>&1 | tail -n 2 | xargs)
+words=$(conclave ceremony generate --batch --threshold 2 --custodian={alice,bob,carol}.identity.pub 2>&1 | grep -E '^( +[a-z]+){8}$' | xargs)
 conclave ceremony generate "${all[@]}" --roster "$words"
 conclave ceremony unseal "${all[@]}"
 until_ok conclave health --config n1.yaml --service serving
@@ -250,6 +251,64 @@ conclave key export copied --for aws --form rsa-oaep-sha1 --to cloud.der --finge
   --out sha1.bin --destination arn:aws:kms:eu-west-2:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
 conclave key public ecdsa-p256 --jwks >$made/ecdsa-p256.jwks
 conclave key dependants data --version 1 -o json >corpus/log/data.dependants
+
+# Feature level 5: each key below life/ is named after what happened to its first version.
+conclave class create automatic --originator-period 0 --recipient-period 0 --rotate-every 3650d --publish-before 2d \
+  --data-lifetime 3600d --protect-in-use 30d --auto-destroy 3500d
+conclave key create life/written --algorithm aes-256-gcm --class automatic >/dev/null
+for key in signed-off withdrawn used retired spared; do create life/$key aes-256-gcm; done
+conclave encrypt life/used $made/message --out used.ciphertext
+conclave bulk rotate --prefix life/ --yes >/dev/null
+for key in signed-off withdrawn used retired; do conclave key sign-off life/$key --below 2 --reason 'for the corpus' >/dev/null; done
+conclave key sign-off life/withdrawn --withdraw --reason 'for the corpus' >/dev/null
+conclave bulk retire --prefix life/retired --finished --destroy --reason 'for the corpus' --yes >/dev/null
+conclave key deactivate life/spared --version 1 --reason 'for the corpus' >/dev/null
+conclave key destroy life/spared --version 1 >/dev/null
+conclave key cancel-destroy life/spared --version 1 --reason 'for the corpus' >/dev/null
+conclave decrypt life/used used.ciphertext >/dev/null
+conclave encrypt life/written $made/message --version 1 >/dev/null
+withdrawn() { conclave key show life/used -o json | grep '"withdrawn_for":"used"'; }
+written() { conclave key dependants life/written --version 1 -o json | grep '"late_write_at":"'; }
+until_ok withdrawn
+until_ok written
+conclave client-cert issue --role user --name retirer >/dev/null
+conclave grant retirer sign-off,usage life
+conclave export --policy --folder life >corpus/folder-policy.yaml
+
+# An intermediate CA that renews itself, and a Solana transfer of nothing with one reference account.
+conclave ca create pki/root --subject CN=Root --class lasting >/dev/null
+conclave ca create pki/servers --parent pki/root --subject CN=Servers --class lasting --life 1000d --auto-renew >/dev/null
+printf '01000204%s%064d%064d%064d%064d%s' F036276246A75B9DE3349ED42B15E232F6518FC20F5FCD4F1D64E81F9BD258F7 11 33 0 22 \
+  0103030001020C020000000000000000000000 | basenc -d --base16 | base64 -w0 >reference.tx
+conclave wallet sign solana --transaction reference.tx --withdrawal-id w2 >/dev/null
+
+# A second node uses a key, and hands its usage summary over when it is removed.
+cat >n2.yaml <<EOF
+node: n2
+data_dir: n2
+api: {bind: 127.0.0.1:$((${API_PORT:-27443} + 2))}
+cluster: {bind: 127.0.0.1:$((${CLUSTER_PORT:-27444} + 2))}
+hsm: {pin: {file: n2.pin}, soft: {argon2: {passes: 1, memory_kib: 8192, threads: 1}}}
+join: {token_file: n2.token}
+EOF
+conclave node token n2 --out n2.token
+"$program" server --config n2.yaml 2>>n2.log &
+second=$!
+admit() { conclave ceremony roster "${all[@]}" --admit n2 --key "$(conclave health --config n2.yaml --field fingerprint)"; }
+until_ok admit
+conclave ceremony unseal "${all[@]}"
+until_ok conclave health --config n2.yaml --service serving
+create inherited hmac-sha256
+CONCLAVE_ADDR=127.0.0.1:$((${API_PORT:-27443} + 2)) conclave mac inherited --in $made/message >/dev/null
+conclave ceremony roster "${all[@]}" --leave-out n2
+conclave node remove n2 --reason 'for the corpus'
+kill $second 2>/dev/null || true # a removed node may have stopped by itself
+second=''
+ls data/usage/summary-*.db >/dev/null
+
+# A node reports once a minute where credentials were used.
+reported() { conclave report calendar --within 400d -o json | jq -e '.items[] | select(.name == "admin") | .last_used_at'; }
+until_ok reported
 
 # A node that has no backup saves one when it starts. Then come a class, an object and a key that only the increment has, and a
 # restriction that only the file of restrictions has.

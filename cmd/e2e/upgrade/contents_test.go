@@ -64,6 +64,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	if c.release.Level >= 4 {
 		s.fillLevel4()
 	}
+	if c.release.Level >= 5 {
+		s.fillLevel5()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -205,6 +208,9 @@ func (s *contents) intact() {
 		}
 		if s.release.Level >= 4 {
 			s.level4Works(n)
+		}
+		if s.release.Level >= 5 {
+			s.level5Works(n)
 		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
