@@ -77,6 +77,11 @@ func (c countingKeys) Open(ctx context.Context, k hsm.WrappedKey) (keyuse.Key, e
 
 func newNode(t testing.TB) *node {
 	t.Helper()
+	return newNodeAtLevel(t, fsm.FeatureLevel)
+}
+
+func newNodeAtLevel(t testing.TB, level uint32) *node {
+	t.Helper()
 	n := &node{t: t, clock: &clock{}, machine: fsm.New()}
 	n.clock.advance(time.Hour)
 	token, err := soft.Create(filepath.Join(t.TempDir(), "token"), []byte("1234"), soft.Options{Argon2: soft.Argon2{Time: 1, MemoryKiB: 64, Threads: 1}})
@@ -89,7 +94,7 @@ func newNode(t testing.TB) *node {
 		}
 	})
 	n.token = token
-	n.found()
+	n.found(level)
 	n.holder = lease.NewHolder("n1", "boot", n.clock)
 	n.table = lease.NewTable(lease.Default(), n.clock, 1, n.clock.Now(), []string{"n1"})
 	n.renew()
@@ -152,7 +157,7 @@ func (n *node) state() *fsm.State {
 	return s
 }
 
-func (n *node) found() {
+func (n *node) found(level uint32) {
 	n.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -165,7 +170,18 @@ func (n *node) found() {
 	}
 	n.cluster = f.Membership.ClusterID
 	n.admin = policy.Principal{ID: fsm.ActorOf(n.cluster, fsm.RoleAdministrator, "root"), Credential: fsm.Credential{Serial: pki.Serial(cert), Key: pki.Fingerprint(cert), NotAfter: fsm.TimeOf(cert.NotAfter)}}
-	n.applyRaw(f.Entry)
+	entry, err := fsm.DecodeEntry(f.Entry)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	first := entry.Command.(fsm.InitCluster)
+	first.FeatureLevel = level
+	entry.Command = first
+	data, err := fsm.EncodeEntry(entry)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.applyRaw(data)
 	n.bob, n.eve = n.hire("bob"), n.hire("eve")
 	n.genesis()
 }

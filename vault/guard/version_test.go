@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// retireFirst makes version 2 the primary one, and deactivates version 1.
-func (n *node) retireFirst(name fsm.KeyName) {
+// rotate makes version 2 the primary one.
+func (n *node) rotate(name fsm.KeyName) {
 	n.t.Helper()
 	k := n.machine.State().KeyRecord(name)
 	binding := hsm.Binding{ClusterID: n.cluster, KeyID: string(k.ID), Version: 2, Algorithm: hsm.Algorithm(k.Algorithm)}
@@ -19,6 +19,12 @@ func (n *node) retireFirst(name fsm.KeyName) {
 	}
 	material := fsm.Material{Generation: w.Binding.Generation, PublicKey: w.Binding.PublicKey, Blob: w.Blob, MAC: w.MAC}
 	n.apply(fsm.RotateKey{Name: name, ID: k.ID, Version: 2, Material: material})
+}
+
+// retireFirst makes version 2 the primary one, and deactivates version 1.
+func (n *node) retireFirst(name fsm.KeyName) {
+	n.t.Helper()
+	n.rotate(name)
 	n.apply(fsm.ChangeKey{Name: name, Version: 1, Action: fsm.ActionDeactivate, Reason: "test"})
 }
 
