@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -90,6 +91,8 @@ type review struct {
 	needing map[string][]string
 	lines   map[string][]right // the results of rightsOn
 	cached  int                // holders and lines
+
+	lacked []*fsm.Deed // the actions that a node's release does not have
 }
 
 func accessCommand(env *cli.Env) *cobra.Command {
@@ -288,8 +291,13 @@ func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules
 func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (all []right, _ error) {
 	lines, rules := map[[6]string]int{}, r.grantsOn(k.GetName(), k.GetClass())
 	for _, d := range deeds {
+		if slices.Contains(r.lacked, d) {
+			continue
+		}
 		everybody, err := r.holders(ctx, d, k, rules)
-		if err != nil {
+		if r.nodeLacks(d, err) {
+			continue
+		} else if err != nil {
 			return nil, err
 		}
 		holders := slices.DeleteFunc(slices.Clone(everybody), func(h *vaultpb.Holder) bool { return !r.concerns(h) })
@@ -297,7 +305,9 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 			continue
 		}
 		needs, err := r.needs(ctx, d, k, everybody)
-		if err != nil {
+		if r.nodeLacks(d, err) {
+			continue
+		} else if err != nil {
 			return nil, err
 		}
 		kind := "manage"
@@ -322,6 +332,19 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 	}
 	slices.SortStableFunc(all, func(a, b right) int { return cmp.Compare(a.Who, b.Who) })
 	return all, nil
+}
+
+// nodeLacks reports whether an error means that the node's release does not have an action, and remembers that. Every
+// node knows the actions of the cluster's feature level, and no grant can name a later one.
+func (r *review) nodeLacks(d *fsm.Deed, err error) bool {
+	if kind.Of(err) != kind.InvalidArgument || d.Level() <= r.level {
+		return false
+	}
+	r.lacked = append(r.lacked, d)
+	if len(r.actions) > 0 { // or an empty report would say that nobody may
+		r.missed("who may do %s: the node's release does not have that action", d.Action)
+	}
+	return true
 }
 
 // concerns reports whether a holder is who is asked about. Somebody of another authority may be in each of its groups.
