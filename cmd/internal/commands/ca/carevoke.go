@@ -112,6 +112,23 @@ func fetchPublished(ctx context.Context, c *client.Client, name, file string) ([
 	return reply.GetBody(), err
 }
 
+// fetchBundle is fetchPublished for a file that release 0.6 added. An older node answers as if the CA lacked the file,
+// which would send the user looking for a fault in the CA.
+func fetchBundle(ctx context.Context, c *client.Client, name, file string) ([]byte, error) {
+	const levelOfRelease = 5
+	text, err := fetchPublished(ctx, c, name, file)
+	if kind.Of(err) != kind.NotFound {
+		return text, err
+	}
+	status, statusErr := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	_, chainErr := fetchPublished(ctx, c, name, "-/chain.pem")
+	if statusErr != nil || chainErr != nil || status.GetFeatureLevel() >= levelOfRelease {
+		return nil, err
+	}
+	return nil, kind.New(kind.NotFound, "a node of release 0.5 or earlier does not publish "+file+"; ask an upgraded node",
+		map[string]string{kind.MetaTry: "conclave status"})
+}
+
 func caCRL(e *cli.Env) *cobra.Command {
 	var out string
 	var version uint32
@@ -120,7 +137,7 @@ func caCRL(e *cli.Env) *cobra.Command {
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
 		if chain {
-			lists, err := fetchPublished(cmd.Context(), c, args[0], "-/crls.pem")
+			lists, err := fetchBundle(cmd.Context(), c, args[0], "-/crls.pem")
 			if err != nil {
 				return err
 			}
@@ -169,13 +186,13 @@ func caChain(e *cli.Env) *cobra.Command {
 	var root, roots bool
 	c := ofIssuer(e, "chain NAME", "Write a CA's certificate and its chain",
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			file := "-/chain.pem"
+			file, fetch := "-/chain.pem", fetchPublished
 			if root {
 				file = "-/root.pem"
 			} else if roots {
-				file = "-/roots.pem"
+				file, fetch = "-/roots.pem", fetchBundle
 			}
-			text, err := fetchPublished(cmd.Context(), c, args[0], file)
+			text, err := fetch(cmd.Context(), c, args[0], file)
 			if err != nil {
 				return err
 			}
