@@ -19,6 +19,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/reads"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/console"
@@ -27,7 +28,7 @@ import (
 )
 
 // BenchmarkReads runs every read against one node, with 10,000 keys and then with 100,000. It reports the CPU time of client and node
-// together, without the start of the program. "growth" is the ratio between the sizes, and should be about 1 for smallReads, and at
+// together, without the start of the program. "growth" is the ratio between the sizes, and should be about 1 for reads.Small, and at
 // most about 10 for the others. "exports" is the cost in multiples of conclave export. Run it with -benchtime 1x.
 func BenchmarkReads(b *testing.B) {
 	r, before := newReadBench(b), map[string]time.Duration{}
@@ -38,7 +39,7 @@ func BenchmarkReads(b *testing.B) {
 			name  string
 			reads []string
 			runs  int
-		}{{"small", smallReads, 5}, {"search", searches, 1}, {"whole", wholeReads, 1}} {
+		}{{"small", reads.Small, 5}, {"search", reads.Searches, 1}, {"whole", reads.Whole, 1}} {
 			for _, line := range group.reads {
 				b.Run(fmt.Sprintf("%d/%s/%s", keys, group.name, strings.ReplaceAll(line, "/", ":")), func(b *testing.B) {
 					first, least := r.measure(b, line, group.runs*b.N)
@@ -71,7 +72,7 @@ func TestTheMeasuredReadsSucceed(t *testing.T) {
 	r := newReadBench(t)
 	r.addKey()
 	r.useEveryKey(t)
-	for _, line := range slices.Concat(smallReads, searches, wholeReads, busyReads) {
+	for _, line := range slices.Concat(reads.Small, reads.Searches, reads.Whole, busyReads) {
 		r.measure(t, line, 1)
 	}
 }
@@ -90,10 +91,8 @@ func newReadBench(tb testing.TB) *readBench {
 	tb.Chdir(home)
 	c := transporttest.Start(tb, "n1")
 	transporttest.Files(tb, c.AdminCertificate, "admin.crt", "admin.key")
-	const rules = "{period: 1h, chains: [{chain_id: 1, fees: {per_transaction: '1', per_period: '1'}, " +
-		"limits: [{asset: ETH, to: any, per_period: '5'}]}]}"
 	jar, err := cookiejar.New(nil)
-	if err := errors.Join(err, os.WriteFile("ca.crt", c.CA(), 0o600), os.WriteFile("rules.yaml", []byte(rules), 0o600)); err != nil {
+	if err := errors.Join(err, os.WriteFile("ca.crt", c.CA(), 0o600), os.WriteFile("rules.yaml", []byte(reads.Rules), 0o600)); err != nil {
 		tb.Fatal(err)
 	}
 	roots := x509.NewCertPool()
@@ -103,18 +102,10 @@ func newReadBench(tb testing.TB) *readBench {
 	r := &readBench{cluster: c, browser: &http.Client{Transport: transport, Jar: jar}, env: map[string]string{
 		"CONCLAVE_ADDR": c.Addresses()[0], "CONCLAVE_CACERT": "ca.crt", "CONCLAVE_CERT": "admin.crt", "CONCLAVE_KEY": "admin.key", "HOME": home,
 	}}
-	for _, line := range []string{
-		"key create shop/cards --algorithm aes-256-gcm", "key create shop/receipts --algorithm ecdsa-p256", "encrypt shop/cards",
-		"key create shop/old --algorithm aes-256-gcm", "key suspend shop/old --reason test", "tang create disk --from 127.0.0.0/8",
-		"ca create pki/root --subject CN=Root", "ca template set pki/root web --allow dns:*.example.com --usage server --life 30d",
-		"ca issue pki/root --template web --name www.example.com --out www", "kmip create one --folder kmip/db",
-		"wallet create treasury --chain ethereum --rules rules.yaml", "request require rotate 1", "key rotate shop/cards",
-	} {
+	for _, line := range reads.Setup {
 		r.command(tb, line, io.Discard)
 	}
-	for name, line := range map[string]string{
-		"SERIAL": "ca certificates pki/root --field items.0.serial", "REQUEST": "request list --field items.0.id",
-	} {
+	for name, line := range reads.Variables {
 		var out strings.Builder
 		r.command(tb, line, &out)
 		r.env[name] = strings.TrimSpace(out.String())
@@ -161,7 +152,7 @@ func (r *readBench) measure(tb testing.TB, line string, runs int) (first, least 
 func (r *readBench) getenv(name string) string { return r.env[name] }
 
 // verdicts are the exit codes of commands that work, and answer no.
-var verdicts = map[string]int{"key rotate shop/cards": kind.ExitApproval, "node can-restart n1": kind.ExitUnavailable}
+var verdicts = map[string]int{reads.OpensRequest: kind.ExitApproval, "node can-restart n1": kind.ExitUnavailable}
 
 func (r *readBench) command(tb testing.TB, line string, stdout io.Writer) time.Duration {
 	tb.Helper()

@@ -10,47 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-vault/conclave/cmd/e2e/reads"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-)
-
-// The reads that BenchmarkReads measures. One that begins with a slash is a page of the console.
-var (
-	// smallReads have an answer of the same size in any catalog, and must have about the same cost.
-	smallReads = []string{
-		"alerts", "aws credential list", "ca certificates pki/root", "ca chain pki/root", "ca crl pki/root",
-		"ca get pki/root $SERIAL", "ca list", "ca show pki/root", "can-i encrypt shop/cards", "ceremony list",
-		"ceremony minutes --out $OUT", "ceremony status", "class list", "class show standard", "client-cert authority",
-		"client-cert list", "client-cert trusted", "doctor", "export --prefix shop/", "grant history", "grant list --path shop",
-		"group list", "incident shop/cards", "key dependants shop/cards", "key dependants --ending-within 30d",
-		"key history shop/cards", "key list --limit 50", "key list --prefix shop/", "key list --state suspended",
-		"key list --state destroyed", "key public shop/receipts", "key show shop/cards", "kmip folder kmip/db", "kmip list",
-		"level show", "lockdown list", "log checkpoint", "log keys", "log list --limit 50",
-		"log list --subject key/shop/cards", "log prove shop/cards --out $OUT", "node can-restart n1", "node list",
-		"passkey address", "passkey list", "provider list", "report inventory --prefix shop/",
-		"report migration shop/receipts", "request list", "request rules", "request show $REQUEST", "status",
-		"tang list", "tang show disk", "token list", "usage list --key shop/cards", "wallet address treasury",
-		"wallet address-list", "wallet history treasury", "wallet list", "wallet rules treasury", "wallet show treasury",
-		"who-can encrypt shop/cards", "whoami", "why encrypt shop/cards",
-
-		"/", "/keys", "/keys?folder=shop", "/keys?state=suspended", "/key?name=shop/cards",
-		"/change?name=shop/cards&do=suspend", "/incident?name=shop/cards", "/wallets", "/wallet?name=treasury", "/people",
-		"/grants", "/ceremonies", "/requests", "/request?id=$REQUEST", "/log", "/log?subject=key/shop/cards",
-		"/proof?name=shop/cards", "/you", "/usage", "/create", "/setting?name=shop/cards&set=owner", "/usage.csv",
-		"/passkeys",
-	}
-	// searches have a small answer, and look at every key or event for it.
-	searches = []string{
-		"grant list", "status -o json", "key list --class critical", "key list --label team=none", "key dependants --old",
-		"log list --action key.suspend", "who-can encrypt *", "/keys?q=nothing", "/keys?sort=-last-used",
-		"report calendar", "/calendar",
-		"/log.csv?action=key.suspend", // the whole log exceeds the limits of a download
-	}
-	// wholeReads have an answer that covers the catalog or the log.
-	wholeReads = []string{
-		"export", "key list", "log list", "log export --out $OUT", "log verify", "report inventory",
-		"report inventory -o json", "report inventory --csv", "report access",
-		"report compliance --profile pci-dss-4 --out $OUT", "backup save $OUT", "/keys.csv",
-	}
 )
 
 // unmeasured are the commands and pages that change something, use or try one key, wait, log in, or do not call a cluster.
@@ -86,7 +47,7 @@ var unmeasured = []string{
 
 func TestEveryReadIsInTheBenchmark(t *testing.T) {
 	root, listed := cli.Root(deps()), map[string]bool{}
-	for _, line := range slices.Concat(smallReads, searches, wholeReads, unmeasured) {
+	for _, line := range slices.Concat(reads.Small, reads.Searches, reads.Whole, unmeasured) {
 		name, _, _ := strings.Cut(line, "?")
 		if c, _, err := root.Find(strings.Fields(line)); err == nil && c != root {
 			name = c.CommandPath()
@@ -96,7 +57,7 @@ func TestEveryReadIsInTheBenchmark(t *testing.T) {
 	present := slices.Concat(leafCommands(root), consolePages(t))
 	for _, name := range present {
 		if !listed[name] {
-			t.Errorf("%s is in none of the lists in this file: if it reads from a cluster, BenchmarkReads must measure it", name)
+			t.Errorf("%s is in no list: add it to package reads if it reads from a cluster, or else to this file", name)
 		}
 	}
 	for name := range listed {

@@ -6,6 +6,8 @@
 // After every step the same checks run on every node, and both command lines are used against the cluster.
 // All of this runs once on the embedded token and once on SoftHSM.
 //
+// Another test runs every reading command and console page of this source against the nodes of the last two releases.
+//
 // No key reaches the state "destroyed" here, because the shortest wait before a destruction is 24 hours. The replay of destructions
 // is covered by the corpus in fsm.
 package upgrade
