@@ -19,7 +19,8 @@ import (
 func withManners(t *testing.T, manners ...string) (module string) {
 	t.Helper()
 	module = filepath.Join(t.TempDir(), "manners.so")
-	args := []string{"-shared", "-fPIC", "-Wall", "-Werror", fmt.Sprintf("-DREAL=%q", testgate.NeedFile(t, "softhsm2", softHSMPaths...)), "-o", module}
+	wrapped := testgate.NeedFile(t, "softhsm2", softHSMPaths...)
+	args := []string{"-shared", "-fPIC", "-Wall", "-Werror", fmt.Sprintf("-DREAL=%q", wrapped), "-o", module}
 	for _, m := range manners {
 		args = append(args, "-D"+m)
 	}
