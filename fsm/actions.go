@@ -53,6 +53,7 @@ const (
 const (
 	endCeremony   Action = "ceremony.done"
 	abortCeremony Action = "ceremony.abort"
+	actionHold    Action = "key.hold"
 )
 
 // ActionGrant is what it takes to give somebody a right, by a grant or by the label users.
@@ -359,7 +360,8 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{"key.due", "run the scheduled action of a key, a token or a ceremony", Leaders, Restricts | Reported, "", 0, 35, ExecuteDue{}},
 	{"key.erased", "record that a node has erased a destroyed version",
 		Members, Reported | ofEpoch, "", 0, 36, RecordErasure{}},
-	{"key.hold", "record that a key, or its destruction, is held because the cluster lost its latest entries or the version is in use",
+	{actionKeep, "record that a version is kept, because it was seen to be needed", ByItself, Level6 | addsNoAccess, "", 0, 0, nil},
+	{actionHold, "record that a key, or its destruction, is held because the cluster lost its latest entries or the version is in use",
 		ByItself, ofEpoch, "", 0, 0, nil},
 	{"key.set-primary", "record that another version has become the primary one", ByItself, 0, "", 0, 0, nil},
 	{"key.end-processing", "record that the recipient period of a version has ended", ByItself, addsNoAccess, "", 0, 0, nil},

@@ -13,6 +13,7 @@ var loosen = []Action{"key.set-class", "class.update", "class.delete"}
 // barrierless are commands whose keys nobody used before, or that only tell what is done with one.
 var barrierless = []Action{ActionCreateObject, ActionImportObject,
 	"key.count-refusal", // a stop is acknowledged to nobody, and every replica decides each later signature
+	"cluster.level",     // it only keeps versions, and a node that has not applied it permits no more than before
 	"key.create", "key.import", "key.import-public", "key.export", "key.exception", "key.approved-use", "key.set-template"}
 
 // Every test of this package finds out what a new command has forgotten.
@@ -46,7 +47,7 @@ func init() {
 }
 
 // WithoutAudit keeps the checks of audit out of a benchmark. They take many times as long as a command.
-func WithoutAudit(b *testing.B) {
+func WithoutAudit(b testing.TB) {
 	was := audit
 	audit = nil
 	b.Cleanup(func() { audit = was })

@@ -1,19 +1,22 @@
 package fsm
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // retires reports whether the class destroys a version once it has been finished for long enough.
 func (k *Key) retires(c *Class, v *KeyVersion) bool {
 	inService := v.State > StatePreActive && v.State < StateDestroyScheduled
-	if !inService && !v.DestructionInterrupted() {
+	if !inService && (!v.DestructionInterrupted() || v.keptIn(c) != nil) {
 		return false
 	}
 	mayHaveCertificates := k.Issues != "" && v.IssuedUntil.IsZero()
 	return c.AutoDestroy != 0 && !mayHaveCertificates && k.Kind().AutoDestroy && !k.Name.Own() && !k.mayBeInCloud(v)
 }
 
-// DestructionInterrupted reports whether a new epoch has taken the date from the destruction of a finished version, and nobody is
-// known to have objected. A class with auto_destroy treats such a version like one that it has yet to schedule.
+// DestructionInterrupted reports whether the destruction of a finished version has lost its date, to a new epoch or to a hold that
+// a sign-off has answered, and nobody is known to object. A class with auto_destroy treats such a version like one that it has yet to schedule.
 func (v *KeyVersion) DestructionInterrupted() bool {
 	undated := v.State == StateDestroyScheduled && v.DestroyIfFinished && v.DestroyAt.IsZero()
 	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != WithdrawnRestored
@@ -25,6 +28,22 @@ func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
 	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.retires(s.state.Classes().Record(k.Class), v)
 }
 
+// AutoDestructions returns when each finished version will be destroyed if nobody intervenes, as far as that is planned.
+func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
+	class := cmp.Or(s.state.Classes().Record(k.Class), new(Class))
+	dates := map[Version]Time{}
+	for _, e := range k.duesIn(class) {
+		if e.kind == DueDestroy && k.VersionRecord(e.version).DestroyIfFinished {
+			dates[e.version] = e.at
+		}
+		if e.kind == DueRetire { // a step that waits for a suspension to end has no date of its own
+			scheduled := max(s.step(k, class, e.kind, e.version, e.at).Until, e.at, now)
+			dates[e.version] = scheduled.Add(class.MinDestroyWait)
+		}
+	}
+	return dates
+}
+
 // mayBeInCloud is also true for an export whose destination is not recorded, or may have dropped out of the list.
 func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	if v.Dates == nil || v.Dates.ExportedAt.IsZero() {
@@ -33,6 +52,15 @@ func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	recorded := slices.ContainsFunc(k.Copies, func(c Copy) bool { return c.Version == v.Version })
 	inCloud := slices.ContainsFunc(k.Copies, func(c Copy) bool { return c.Version == v.Version && c.Cloud != "" })
 	return inCloud || !recorded || len(k.Copies) == MaxCopies
+}
+
+// demandForAutoDestroy asks for the approvals to destroy if a new class destroys versions. Its keys never ask for them again, and
+// applications may create keys in it under the name of a class that was deleted.
+func (c Class) demandForAutoDestroy(x *execution) error {
+	if c.AutoDestroy == 0 || x.state.FeatureLevel() < KeptLevel {
+		return nil
+	}
+	return x.need("class "+c.Name+" destroys versions without asking again", x.state.Approvals().For(ActionDestroy.Deed(), &c)...)
 }
 
 // retire deactivates a finished version and schedules its destruction. The approvals for that were given for the class.
@@ -52,17 +80,19 @@ func (k Key) retire(x *execution, n Version) error {
 	return nil
 }
 
-// spare keeps an old version whose destruction was cancelled, until someone signs it off again.
+// spare keeps a version whose destruction was cancelled. At FinishedLevel it keeps only an old one, and only until the next sign-off.
 func (k *Key) spare(x *execution, n Version) {
+	const reason = "its destruction was cancelled"
 	v, _ := k.Version(n)
-	if x.state.FeatureLevel() < FinishedLevel || n >= k.Primary {
-		return
-	}
-	stated := x.state.Schedule().Finish(k, &v).By != ""
-	v.Spared = true
-	k.putVersion(x, v)
-	if stated {
-		k.withdrawSignOff(x, n, WithdrawnCancelled, "its destruction was cancelled")
+	switch level := x.state.FeatureLevel(); {
+	case level < FinishedLevel:
+	case x.state.Schedule().Finish(k, &v).By != "":
+		k.withdrawSignOff(x, n, WithdrawnCancelled, "", reason)
+	case level >= KeptLevel:
+		k.keepVersion(x, n, Keep{Cause: KeptCancelled}, reason)
+	case n < k.Primary:
+		v.Spared = true
+		k.putVersion(x, v)
 	}
 }
 

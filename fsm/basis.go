@@ -48,6 +48,9 @@ func (x *execution) premises(needs []Approval, steady bool) premises {
 			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
 			v.NotBefore = 0
 			v.WrittenAt = 0 // a caller must not be able to outdate a request
+			if v.Kept != nil {
+				v.Kept = &Keep{Cause: v.Kept.Cause, At: v.Kept.At}
+			}
 		}
 		unrelated := func(l Lockdown) bool { return !x.state.cluster.locks(l.Selector, on.Key) }
 		all = append(all, k, x.state.Classes().Record(k.Class), slices.DeleteFunc(slices.Clone(x.state.cluster.Lockdowns), unrelated))

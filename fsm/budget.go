@@ -184,8 +184,15 @@ type UsedVersion struct {
 	// Asked: a caller with the right asked for this very version, and was refused because of its state. Below
 	// FinishedLevel, nodes report that only while it is scheduled for destruction.
 	Asked bool `cbor:"5,keyasint,omitempty" level:"4"`
-	// WroteAt is when the version last protected data although it was not the primary one; 0: not since the last report.
+	// WroteAt is when the version last protected data after its first replacement; 0: not since the last report.
 	WroteAt Time `cbor:"6,keyasint,omitempty" level:"5"`
+	// RewrappedAt is when a ciphertext of the replaced version was last rewrapped; 0: not since the last report.
+	RewrappedAt Time `cbor:"7,keyasint,omitempty" level:"6"`
+	// Searched reports that a search through several versions found none, and had to leave this one out because of its state.
+	// Below KeptLevel, nodes report that as Asked.
+	Searched bool `cbor:"8,keyasint,omitempty" level:"6"`
+	// By made the latest call of a replaced or stopped version; empty: that is not known.
+	By Actor `cbor:"9,keyasint,omitempty" level:"6"`
 }
 
 // counts: a number is given only where it may be, and is one.

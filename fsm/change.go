@@ -40,6 +40,9 @@ type ChangeKey struct {
 	OverrideInUse bool `cbor:"9,keyasint,omitempty" level:"4"`
 	// IfFinished is for a deactivation or a destruction: it is refused unless the version is finished. See KeyVersion.DestroyIfFinished.
 	IfFinished bool `cbor:"10,keyasint,omitempty" level:"5"`
+	// UnlessKept is for a deactivation or a destruction by a job: it is refused if the version is kept. See
+	// KeyVersion.DestroyUnlessKept.
+	UnlessKept bool `cbor:"11,keyasint,omitempty" level:"6"`
 }
 
 func (c ChangeKey) key() KeyName { return c.Name }
@@ -70,7 +73,8 @@ func (c ChangeKey) apply(x *execution) error {
 	if err == nil && c.Action == ActionReopen {
 		fit, err = k.withinPeriod(x, fit)
 	}
-	if err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkInUse(x, &k)); err != nil {
+	err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkNotKept(x, &k, fit), c.checkInUse(x, &k))
+	if err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -114,6 +118,7 @@ func (c ChangeKey) replayTransition(r *restore) Taken {
 	c.Taints = nil          // see replayCompromise
 	c.OverrideInUse = false // the destruction must be ordered again, and the backup may be of a lower feature level
 	c.IfFinished = false    // the sign-off may be lost
+	c.UnlessKept = false    // evidence from after the order may be here already
 	if c.Action == ActionSuspend {
 		r.cannot(c.supersedes(r.execution)...)
 	}
@@ -444,7 +449,7 @@ func advice(action Action, from KeyState) string {
 	case action == ActionActivate:
 		return "only a pre-active version can be activated"
 	case action == ActionReopen:
-		return "only a deactivated version whose recipient period has ended can be reopened"
+		return "only a deactivated version that no longer opens its data can be reopened"
 	case action == ActionResume:
 		return "only a suspended version can be resumed"
 	case action == ActionCancelDestroy:

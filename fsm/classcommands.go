@@ -87,6 +87,9 @@ func (c CreateClass) apply(x *execution) error {
 	if err := class.attainable(x, Class{}); err != nil {
 		return err
 	}
+	if err := class.demandForAutoDestroy(x); err != nil {
+		return err
+	}
 	class.CreatedAt, class.Revision = x.state.now, x.index
 	x.state.classes.Set(class.Name, &class)
 	x.emit(Event{Subject: classSubject(class.Name), Detail: class.told(Class{})})
@@ -135,6 +138,9 @@ func (c UpdateClass) apply(x *execution) error {
 	}
 	is.put(x, was)
 	x.emit(Event{Subject: classSubject(is.Name), Reason: c.Reason, Detail: is.told(was)})
+	if longer(was.DataLifetime, is.DataLifetime) {
+		x.noteEarlierReads(func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) })
+	}
 	return nil
 }
 
@@ -358,6 +364,9 @@ func (c SetKeyClass) apply(x *execution) error {
 	if err := x.need("", is.Approval(DeedOf(CreateKey{}).Approval)); err != nil { // else a key is made in another class, and moved
 		return err
 	}
+	if err := x.demandForMoveUnderSignOff(was, is); err != nil {
+		return err
+	}
 	if is.HardwareOnly && k.hasImportedSecret() {
 		if err := is.admitImported(x); err != nil {
 			return err
@@ -381,6 +390,9 @@ func (c SetKeyClass) apply(x *execution) error {
 		Subject: keySubject(k.Name), SubjectID: string(k.ID), Reason: c.Reason,
 		Detail: strings.TrimSpace("from="+was.Name+" class="+is.Name+" "+is.told(was)) + left,
 	})
+	if longer(was.DataLifetime, is.DataLifetime) {
+		x.noteEarlierReads(func(yield func(*Key) bool) { yield(&k) })
+	}
 	return nil
 }
 
@@ -483,11 +495,15 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		}
 	}
 	planned := s.Schedule().appendDues(nil, k)
+	outlived := s.Schedule().outlivedBy(&c, k)
+	kept := func(n Version) bool {
+		return slices.ContainsFunc(outlived, func(u VersionUse) bool { return u.Version == n })
+	}
 	for _, e := range k.duesIn(&c) {
 		byClass := e.class != "" || e.kind == DueWithdraw || (e.kind == DueRotate && k.RollsOver(&c))
 		at := s.Schedule().step(k, &c, e.kind, e.version, e.in(&c)).Until
 		alreadyPlanned := func(p dueEntry) bool { return p.kind == e.kind && p.version == e.version && !p.at.After(e.at) }
-		if e.kind == DueRetire && !slices.ContainsFunc(planned, alreadyPlanned) {
+		if e.kind == DueRetire && !kept(e.version) && !slices.ContainsFunc(planned, alreadyPlanned) {
 			why := "the class would schedule its destruction at " + stamp(max(at, e.at, now))
 			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: why})
 			continue
@@ -499,7 +515,10 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if f := s.Schedule().finishIn(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
+		if kept(v.Version) && s.Schedule().Kept(k, v) == nil {
+			why := "it was read after this data lifetime would have ended, so it would be kept"
+			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})
+		} else if f := s.Schedule().finishIn(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
 			why := "its data lifetime ended at " + stamp(f.At) + ", so it counts as finished, and can be destroyed"
 			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})
 		}

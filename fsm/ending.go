@@ -154,7 +154,7 @@ func (s Schedule) LastKeyDestroyed() Time { return s.state.tombstones.latest }
 // Processes reports whether the key has a use that the end of a recipient period stops. Verifying a signature is not one.
 func (k *Key) Processes() bool {
 	a, kind := k.Algorithm, k.Kind()
-	opens := Renews(a) || strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-")
+	opens := Renews(a) || strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-") || strings.HasPrefix(a, "ecdh-")
 	return opens && kind.Allows(OpDecrypt) || kind.Allows(OpTangRecover) || kind.HandedOut()
 }
 
@@ -185,13 +185,14 @@ func (s Schedule) NeverUsed(k *Key, v KeyVersion) bool {
 func (s Schedule) FinishedBy(k *Key, v *KeyVersion, at Time) bool {
 	f := s.Finish(k, v)
 	class := s.state.Classes().Record(k.Class)
-	if v.Version == k.Primary && class != nil && class.DataLifetime != 0 && k.ShowsWrites(v) {
+	if v.Version == k.Primary && k.hasLifetime(class, v) && v.keptIn(class) == nil {
 		if next := s.Calendar(k).NextRotation; !next.IsZero() {
 			f = Finish{ByDataLifetime, next.Add(class.DataLifetime)}
 		}
 	}
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
-	// A use withdraws a sign-off, and an issuer's version signs CRLs. A read leaves a data lifetime as it is.
+	// A use withdraws a sign-off, and an issuer's version signs CRLs. Below KeptLevel, a read leaves a data lifetime
+	// as it is, and a refused call does so at any level.
 	contradicted := f.By == ByDataLifetime && max(use.LastUsed, use.LastAsked).After(f.At)
 	return (f.Reached(at) && !contradicted) || v.SignedOff()
 }

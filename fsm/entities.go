@@ -345,6 +345,7 @@ type KeyVersion struct {
 	// DestroyIfFinished reports that the destruction is held as soon as the version is no longer finished.
 	DestroyIfFinished bool `cbor:"31,keyasint,omitempty" level:"5"`
 	// Spared reports that a destruction of the version was cancelled, so that only a later sign-off finishes it.
+	// Kept replaces it from KeptLevel.
 	Spared bool `cbor:"32,keyasint,omitempty" level:"5"`
 	// PublishFor is how long relying parties must be able to fetch a pre-active version before it is activated.
 	PublishFor time.Duration `cbor:"33,keyasint,omitempty" level:"5"`
@@ -352,6 +353,14 @@ type KeyVersion struct {
 	IssuedUntil Time `cbor:"34,keyasint,omitempty" level:"5"`
 	// NotBefore is the time to which the schedule has postponed the version's next automatic step.
 	NotBefore Time `cbor:"35,keyasint,omitempty" level:"5"`
+	// Kept is the evidence that the version is needed. Schedule.Kept says whether it holds in the key's class.
+	Kept *Keep `cbor:"36,keyasint,omitempty" level:"6"`
+	// NamedAt is when a person last signed off this very version. That answers all earlier calls, even if they are reported later.
+	NamedAt Time `cbor:"37,keyasint,omitempty" level:"6"`
+	// DestroyUnlessKept reports that the destruction is held as soon as the version is kept.
+	DestroyUnlessKept bool `cbor:"38,keyasint,omitempty" level:"6"`
+	// AgreementStopped reports that an ECDH version was deactivated below feature level 6, and has not been reopened.
+	AgreementStopped bool `cbor:"39,keyasint,omitempty" level:"6"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

@@ -146,6 +146,23 @@ func (e Event) mount() Mount {
 	}
 }
 
+// evidence returns what an event says of a version being needed, or nil. Holds that a restore has caused have no cause of use.
+func (e Event) evidence() *lostEvidence {
+	field := "cause"
+	if e.Action == actionHold {
+		field = "in_use"
+	} else if e.Action != ActionWithdrawSignOff && e.Action != actionKeep {
+		return nil
+	}
+	fields := e.Fields()
+	name, ofKey := cutKey(e.Subject)
+	if !ofKey || e.Version == 0 || !fields.Has(field) {
+		return nil
+	}
+	age, _ := time.ParseDuration(fields.Get("age")) // only a read has one
+	return &lostEvidence{action: e.Action, name: name, version: e.Version, cause: fields.Get(field), age: age, reason: e.Reason}
+}
+
 // onlyTightens reports whether the text shows that a command which can also give access gave none.
 func (e Event) onlyTightens() bool {
 	switch fields := e.Fields(); e.Action {

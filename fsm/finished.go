@@ -40,20 +40,25 @@ func (s Schedule) finishIn(class *Class, k *Key, v *KeyVersion) Finish {
 // finish is Schedule.Finish for a cluster that has recorded all writes since the given time.
 func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
 	var f Finish
-	if v.Version >= k.Primary || v.State >= StateDestroying {
+	if v.Version >= k.Primary || v.State >= StateDestroying || v.keptIn(class) != nil {
 		return f
 	}
 	switch {
 	case v.Spared:
 	case !v.IssuedUntil.IsZero():
 		f = Finish{ByExpiry, v.IssuedUntil}
-	case class != nil && class.DataLifetime != 0 && k.ShowsWrites(v):
+	case k.hasLifetime(class, v):
 		f = Finish{ByDataLifetime, max(k.lastWrite(v), recordedSince).Add(class.DataLifetime)}
 	}
 	if v.SignedOff() && !f.Reached(v.SignOff.At) {
 		f = Finish{BySignOff, v.SignOff.At}
 	}
 	return f
+}
+
+// hasLifetime reports whether the data lifetime of a class, which may be nil, applies to a version.
+func (k *Key) hasLifetime(class *Class, v *KeyVersion) bool {
+	return class != nil && class.DataLifetime != 0 && k.ShowsWrites(v)
 }
 
 // ShowsWrites reports whether nobody can protect data with a version without calling the cluster.
@@ -66,13 +71,17 @@ func (k *Key) ShowsWrites(v *KeyVersion) bool {
 
 // lastWrite returns the later of a version's replacement and its last reported write.
 func (k *Key) lastWrite(v *KeyVersion) Time {
-	last := max(v.ActivatedAt, v.WrittenAt)
-	for i := int(v.Version); i < len(k.Versions); i++ {
+	return max(v.ActivatedAt, v.WrittenAt, k.ReplacedAt(v.Version))
+}
+
+// ReplacedAt returns when the next version was activated, or zero. The version may have become the primary one again since.
+func (k *Key) ReplacedAt(n Version) Time {
+	for i := int(n); i < len(k.Versions); i++ {
 		if replaced := k.Versions[i].ActivatedAt; !replaced.IsZero() {
-			return max(last, replaced)
+			return replaced
 		}
 	}
-	return last
+	return 0
 }
 
 // makePrimary replaces the primary version in a key that the caller stores. An ordinary rotation stores no date, because the
@@ -87,23 +96,6 @@ func (k *Key) makePrimary(x *execution, next Version) {
 	k.Versions[was.Version-1].WrittenAt = x.state.now
 }
 
-// noteNeed applies what a node's report says against a version being finished.
-func (k *Key) noteNeed(x *execution, used UsedVersion) {
-	v, _ := k.Version(used.Version)
-	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" { // an issuer signs status
-		k.Versions = slices.Clone(k.Versions)
-		k.Versions[v.Version-1].WrittenAt = written
-		x.state.setKey(*k) // without a new revision, or a writer could make every update of the key fail
-	}
-	switch {
-	case !v.SignedOff():
-	case used.Asked:
-		k.withdrawSignOff(x, v.Version, WithdrawnAsked, "a caller with the right asked for it")
-	case used.At.After(v.SignOff.At):
-		k.withdrawSignOff(x, v.Version, WithdrawnUsed, "it was used")
-	}
-}
-
 // checkFinished refuses a command with IfFinished unless each of its versions is finished.
 func (c ChangeKey) checkFinished(x *execution, k *Key, fit []Version) error {
 	switch {
@@ -115,6 +107,9 @@ func (c ChangeKey) checkFinished(x *execution, k *Key, fit []Version) error {
 		return invalid("a destruction cannot both override its callers and depend on the version being finished")
 	}
 	for _, n := range fit {
+		if x.state.Schedule().Kept(k, k.VersionRecord(n)) != nil {
+			return k.errKept(n)
+		}
 		if !x.state.Schedule().Finish(k, k.VersionRecord(n)).Reached(x.state.now) {
 			return refuse(CodeState, "key %s version %d is not finished, so stored data may need it: "+
 				"see who used it (conclave key dependants)", k.Name, n)

@@ -95,7 +95,7 @@ func (s *State) DependsOnUses(c Command) *Key {
 	if signOff, is := c.(SignOff); is { // a use that came before it must not withdraw it
 		return s.KeyRecord(signOff.Name)
 	}
-	if order, is := c.(ChangeKey); is && order.IfFinished {
+	if order, is := c.(ChangeKey); is && (order.IfFinished || order.UnlessKept) {
 		return s.KeyRecord(order.Name)
 	} else if is && order.Action == ActionDestroy && !order.OverrideInUse {
 		k, version = s.KeyRecord(order.Name), order.Version
@@ -106,7 +106,7 @@ func (s *State) DependsOnUses(c Command) *Key {
 		k, version = s.KeyRecord(KeyName(due.Subject)), due.Version
 	}
 	protected := func(v KeyVersion) bool {
-		return (version == 0 || version == v.Version) && (s.Protects(k, &v) || v.DestroyIfFinished)
+		return (version == 0 || version == v.Version) && (s.Protects(k, &v) || v.DestroysConditionally())
 	}
 	if k == nil || !slices.ContainsFunc(k.Versions, protected) {
 		return nil
@@ -131,6 +131,7 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail string) {
 	if c.Action == ActionDestroy || c.Action == ActionCancelDestroy {
 		v.DestroyIfFinished = c.IfFinished
+		v.DestroyUnlessKept = c.UnlessKept
 	}
 	if c.IfFinished {
 		detail = " finished=" + string(x.state.Schedule().Finish(k, v).By)
@@ -144,7 +145,7 @@ func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail
 		v.Held, v.InUseOverridden = nil, true
 	case c.Action == ActionDestroy || c.Action == ActionCancelDestroy:
 		v.Held, v.InUseOverridden = nil, false
-	case c.meaning() == ActionCompromise && v.Held != nil && !v.DestroyIfFinished:
+	case c.meaning() == ActionCompromise && v.Held != nil && !v.DestroysConditionally():
 		// The former date may have passed. A report needs no approval, so it must not destroy anything at once.
 		wait := max(v.Held.Wait, x.state.Classes().Record(k.Class).MinDestroyWait)
 		v.Held, v.DestroyAt = nil, x.state.now.Add(wait)
@@ -153,9 +154,15 @@ func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail
 	return detail
 }
 
+// DestroysConditionally reports whether a job or a class has scheduled the version's destruction. Any call by a caller with the
+// right holds it from KeptLevel, whether or not the class protects versions in use.
+func (v *KeyVersion) DestroysConditionally() bool {
+	return v.State == StateDestroyScheduled && (v.DestroyIfFinished || v.DestroyUnlessKept)
+}
+
 // holdIfInUse takes the date from a version's destruction if it needs an override, and reports whether it did. The class's period counts
 // back from the order, because nobody could use the version afterwards. The event names no caller: see Misuse.
-func (k *Key) holdIfInUse(x *execution, version Version) bool {
+func (k *Key) holdIfInUse(x *execution, version Version, caller Actor) bool {
 	v, _ := k.Version(version)
 	cause, why := x.state.inUse(k, &v, v.ChangedAt)
 	askedSinceRestore := v.DestructionInterrupted() && cause == InUseAsked
@@ -166,11 +173,16 @@ func (k *Key) holdIfInUse(x *execution, version Version) bool {
 		cause = InUseUnfinished
 		why = "it is no longer finished"
 	}
+	if cause == "" && v.DestroyUnlessKept && x.state.Schedule().Kept(k, &v) != nil {
+		cause = InUseUnfinished
+		why = "it is kept"
+	}
 	if cause == "" {
 		return false
 	}
+	v.keep(x, v.evidenceOfHold(cause, caller))
 	x.emit(Event{
-		Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: version,
+		Action: actionHold, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: version,
 		Reason: "its destruction waits for an officer, because " + why,
 		Detail: "destroy_at=" + stampOrNone(v.DestroyAt) + " in_use=" + string(cause),
 	})

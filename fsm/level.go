@@ -11,7 +11,7 @@ import (
 // this one: cmd/e2e/releases lists them, and its README says how to open the next.
 // See levelneeds.go for how a command, a field or a rule is put behind a level.
 const (
-	FeatureLevel = 5
+	FeatureLevel = 6
 	oldestLevel  = 1
 )
 
@@ -61,6 +61,9 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 		Subject: clusterSubject, SubjectID: x.state.cluster.ID, From: levelName(now), To: levelName(c.Level),
 		Detail: fmt.Sprintf("nodes=%d", x.state.nodes.Len()),
 	})
+	if c.Level == KeptLevel {
+		x.raiseToKeptLevel()
+	}
 	return nil
 }
 

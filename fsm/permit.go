@@ -26,6 +26,10 @@ type Permission struct {
 // use. It knows nothing of leases, roles or which version is primary. Allowing an ordinary use allocates nothing.
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
 	a := newAttempt(op, s.Classes().Record(k.Class), k, &v, reason)
+	if op == OpDerive && !s.Originates(op) {
+		a.use = processes
+		a.note(agreementStopped, v.AgreementStopped && v.State == StateDeactivated)
+	}
 	a.lockdown = s.cluster.Lockdown(k)
 	a.note(belowStrictKinds, s.FeatureLevel() < strictKindLevel)
 	a.note(notOfKind, a.is(belowStrictKinds) && a.deed.Has(Level3)) // no kind had such a use at the earlier levels
@@ -51,6 +55,7 @@ var stops = [...]struct {
 	{destroyedByClient, attempt.ifDestroyedByClient},
 	{always, attempt.ifInvalid},
 	{signaturesRefused, attempt.ifSignaturesRefused},
+	{agreementStopped, attempt.ifAgreementStopped},
 	{paused, attempt.ifPaused},
 	{always, attempt.byState},
 	{publicOnly, attempt.ifPartnerKeyStopped},
@@ -81,6 +86,7 @@ const (
 	lockedDown                     // a lockdown chooses the key
 	held                           // the key is held after a restore
 	heldByName                     // it is held because a restriction could not be replayed
+	agreementStopped               // the use is a key agreement, and KeyVersion.AgreementStopped applies
 )
 
 // attempt is one use, with all that the rules need to know of it. It is passed by value and points neither to the key nor to
@@ -88,6 +94,7 @@ const (
 type attempt struct {
 	op     Action
 	deed   *Deed
+	use    usage // that of the deed, except for a key agreement: see State.Originates
 	reason string
 
 	facts             condition
@@ -107,6 +114,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 		op: op, deed: op.Deed(), reason: reason,
 		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, kind: k.Kind(), class: class,
 	}
+	a.use = a.deed.use
 	if v.Dates != nil {
 		a.processingEndedAt = v.Dates.ProcessingEndedAt
 	}
@@ -165,9 +173,14 @@ func (a attempt) ifSignaturesRefused(Permission) Permission {
 	return denyUse(CodeState, "the key version is compromised, and its signatures and MACs are refused: have the message signed again")
 }
 
+func (a attempt) ifAgreementStopped(Permission) Permission {
+	return denyUse(CodeState, "the key version was deactivated below feature level %d, which ended its key agreements; "+
+		"to let it open its data again, run: %s", agreementLevel, suggest.Command("conclave key reopen %s --reason WHY", a.name))
+}
+
 // ifPaused demands that the use is also allowed for a suspended version. New protection and verification go by the state alone.
 func (a attempt) ifPaused(p Permission) Permission {
-	if a.deed.use == protects || a.deed.use == verifies {
+	if a.use == protects || a.use == verifies {
 		return p
 	}
 	if suspended := a.inState(StateSuspended); !suspended.Allowed {
@@ -213,7 +226,7 @@ func (a attempt) ifNeverExportable(p Permission) Permission {
 // ifDuplicateCompromised still opens old data, because whoever reported the compromise may have no right to this key.
 func (a attempt) ifDuplicateCompromised(p Permission) Permission {
 	const why = "the same key is recorded as compromised under another name"
-	if a.deed.use == protects || a.deed.use == exports || a.onlyVerifies() {
+	if a.use == protects || a.use == exports || a.onlyVerifies() {
 		return denyUse(CodeState, "%s, so it cannot be used to %s; report this key too: %s", why, a.op.Verb(),
 			suggest.Command("conclave incident %s", a.name))
 	}
@@ -235,7 +248,7 @@ func (a attempt) ifLockedDown(p Permission) Permission {
 // ifHeld allows nothing but the verification of old signatures.
 func (a attempt) ifHeld(p Permission) Permission {
 	switch {
-	case a.deed.use == verifies && !a.onlyVerifies():
+	case a.use == verifies && !a.onlyVerifies():
 		p.Warning = "the key is held since a new epoch began: it may have been revoked in the previous epoch"
 		return p
 	case a.is(heldByName):
@@ -254,7 +267,7 @@ func (a *attempt) onlyVerifies() bool { return a.is(publicOnly) && a.op == OpVer
 
 // inState is NIST SP 800-57 Part 1 Rev. 5 §7: it decides the use as if the version were in the given state.
 func (a *attempt) inState(state KeyState) Permission {
-	switch a.deed.use {
+	switch a.use {
 	case protects:
 		return a.permitProtection(state)
 	case processes:

@@ -1,14 +1,34 @@
 package fsm
 
-// reopen lets versions process data again whose recipient period has ended, if their present class gives them more time. They stay
-// deactivated, and a suspension stays in force.
+import "strings"
+
+// agreementLevel is the feature level from which a key agreement counts as processing, because the recipient needs it to open data.
+const agreementLevel = 6
+
+// Originates reports whether an action needs an active version, so that a deactivation ends it.
+func (s *State) Originates(op Action) bool {
+	return op.Deed().Protects() && (op != OpDerive || s.FeatureLevel() < agreementLevel)
+}
+
+// agreementEnded reports whether a deactivation has ended a version's key agreements. Raising the level must not revive them.
+func (k *Key) agreementEnded(v *KeyVersion) bool {
+	return v.underlying() == StateDeactivated && strings.HasPrefix(k.Algorithm, "ecdh-") && k.Kind().Allows(OpDerive)
+}
+
+// reopen lets versions process data again whose recipient period or key agreements have ended, if their present class gives them
+// more time. They stay deactivated, and a suspension stays in force.
 func (c ChangeKey) reopen(x *execution, k Key, fit []Version) {
 	for _, n := range fit {
 		v, _ := k.Version(n)
+		ended := "agreement=stopped"
+		if v.processingEnded() {
+			ended = "processing_ended_at=" + stamp(v.Dates.ProcessingEndedAt)
+		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, From: v.State.String(), To: v.State.String(),
-			Reason: c.Reason, Detail: "class=" + k.Class + " processing_ended_at=" + stamp(v.Dates.ProcessingEndedAt),
+			Reason: c.Reason, Detail: "class=" + k.Class + " " + ended,
 		})
+		v.AgreementStopped = false
 		v.Dates = v.Dates.without(func(d *Dates) { d.ProcessingEndedAt = 0 })
 		k.putVersion(x, v)
 		x.result.Version = n

@@ -33,7 +33,7 @@ type Replayed struct {
 
 // MattersToRestore reports whether a restore replays the event's command, or must name the event if its change is lost.
 func (e Event) MattersToRestore() bool {
-	return len(e.Command) > 0 || e.BringsMaterial() || e.outlivesNodes()
+	return len(e.Command) > 0 || e.BringsMaterial() || e.outlivesNodes() || e.evidence() != nil
 }
 
 const (
@@ -149,7 +149,9 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 
 // toReplay returns the command that an event carries or describes, or nil.
 func (e Event) toReplay() Command {
-	switch {
+	switch evidence := e.evidence(); {
+	case evidence != nil:
+		return *evidence
 	case len(e.Command) > 0:
 		return must(DecodeCommand(e.Command)) // LostLog.level has decoded it
 	case e.Action == ActionOf(SetMount{}):

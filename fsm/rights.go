@@ -61,10 +61,11 @@ const (
 	Mends
 	// Recorded: it reads logs, certificates or shares, and the usage log of the node that was called says who did.
 	Recorded
-	// Level2, Level3 and Level5: the action is new in that feature level. See State.Admits.
+	// Level2, Level3, Level5 and Level6: the action is new in that feature level. See State.Admits.
 	Level2
 	Level3
 	Level5
+	Level6
 	// ByName: no role has it, so only a grant that names it gives it.
 	ByName
 

@@ -11,11 +11,12 @@ import (
 // State.marks indexes the keys that reads ask for by something other than their name. It is derived, and Apply never reads it. Its
 // entries have the form of the schedule's. An ordinary active key has none.
 const (
-	markObject  DueKind = iota // a KMIP object, at its deactivation date
-	markEnded                  // at the latest deactivation, end of processing, compromise or destruction of a version
-	markHeld                   // see Key.heldByName
-	markWatched                // it has a Lapsed loss, or manyVersions
-	markState                  // markState+state: see Key.ListedAs
+	markObject    DueKind = iota // a KMIP object, at its deactivation date
+	markEnded                    // at the latest deactivation, end of processing, compromise or destruction of a version
+	markHeld                     // see Key.heldByName
+	markWatched                  // it has a Lapsed loss, or manyVersions
+	markUndecided                // a call has made a version kept
+	markState                    // markState+state: see Key.ListedAs
 )
 
 // marksKept is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
@@ -55,6 +56,9 @@ func (k *Key) mark(s *State, by int) {
 	}
 	if k.heldByName() {
 		note(markHeld, 0)
+	}
+	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Kept != nil && v.Kept.Cause.ByCall() }) {
+		note(markUndecided, 0)
 	}
 	if len(k.Versions) >= manyVersions || slices.ContainsFunc(k.pastLosses(new(Class)), func(l Loss) bool { return l.Lapsed(k) }) {
 		note(markWatched, 0)
@@ -106,6 +110,11 @@ func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 // ShortlistObjects has the KMIP objects.
 func (s *State) ShortlistObjects() Shortlist {
 	return Shortlist{[]indexRange{s.marked(markObject, minTime, maxTime)}}
+}
+
+// ShortlistUndecided has the keys with a version that is Schedule.Undecided.
+func (s *State) ShortlistUndecided() Shortlist {
+	return Shortlist{[]indexRange{s.marked(markUndecided, 0, 0)}}
 }
 
 // ShortlistEnded has the keys with a version that was compromised, or lost a use by the schedule, at or after a time.

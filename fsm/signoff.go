@@ -31,43 +31,61 @@ const (
 	WithdrawnPrimary   SignOffCause = "primary"   // it became the primary version again
 	WithdrawnRestored  SignOffCause = "restored"  // the cluster lost entries, one of which may have withdrawn it
 	WithdrawnCancelled SignOffCause = "cancelled" // its destruction was cancelled
+	WithdrawnHeld                   = SignOffCause(KeptHeld)
+	WithdrawnSearched  SignOffCause = "searched" // see UsedVersion.Searched
+	WithdrawnWritten   SignOffCause = "written"  // see Schedule.UnmovedWrite
 )
+
+// withdrawn returns a withdrawn copy of the record, which may be nil.
+func (r *SignOffRecord) withdrawn(at Time, cause SignOffCause) *SignOffRecord {
+	was := cmp.Or(r, new(SignOffRecord))
+	return &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: at, WithdrawnFor: cause}
+}
+
+func (v *KeyVersion) withdrawnFor(cause SignOffCause) bool {
+	return v.SignOff != nil && v.SignOff.WithdrawnFor == cause && v.State < StateDestroying
+}
 
 // SignedOff reports whether the version has a sign-off that can still be withdrawn.
 func (v *KeyVersion) SignedOff() bool {
 	return v.SignOff != nil && v.SignOff.WithdrawnAt.IsZero() && v.State < StateDestroying
 }
 
-// SignOff states that nobody needs the versions below a given one. It changes no version's state. A version that is signed off
-// already keeps its date, so a job can repeat the command.
+// SignOff states that nobody needs the versions below a given one, or one version that it names. It changes no version's state. A
+// version that is signed off already keeps its date, so a job can repeat the command.
 type SignOff struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Below  Version `cbor:"2,keyasint,omitempty"`
 	Reason string  `cbor:"3,keyasint,omitempty"`
 	// Grant is the id of the caller's grant of ActionSignOff. Without one, the command needs the approvals to destroy.
 	Grant string `cbor:"4,keyasint,omitempty"`
+	// Version stands in place of Below. It overrules the evidence that the version is needed, so a grant is not enough for it.
+	Version Version `cbor:"5,keyasint,omitempty" level:"6"`
 }
 
 func (c SignOff) key() KeyName { return c.Name }
+
+func (c SignOff) concerns(_ *State, r *Resource) {
+	if c.Version != 0 {
+		r.Also = []Action{ActionDestroy}
+	}
+}
 
 func (c SignOff) apply(x *execution) error {
 	k, err := x.findKey(c.Name)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(k.changeable(), ValidReason(c.Reason)); err != nil {
+	if err := cmp.Or(k.changeable(), ValidReason(c.Reason), c.check(&k)); err != nil {
 		return err
-	}
-	if c.Below == 0 || c.Below > k.Primary {
-		return invalid("the primary version of key %s is %d, and only earlier ones can be signed off: "+
-			"name the version to which the data has moved (--below)", k.Name, k.Primary)
 	}
 	if err := c.demand(x, &k); err != nil {
 		return err
 	}
 	x.result.KeyID = k.ID
-	lacks := func(v KeyVersion) bool { return v.Version < c.Below && v.State < StateDestroying && !v.SignedOff() }
-	if !slices.ContainsFunc(k.Versions, lacks) {
+	covered, _ := x.state.Schedule().Covers(&k, c)
+	covered = slices.DeleteFunc(covered, func(n Version) bool { return k.VersionRecord(n).SignedOff() })
+	if len(covered) == 0 {
 		return nil
 	}
 	// After the barrier, every node knows that a use contradicts the sign-off, whatever its clock says.
@@ -75,24 +93,45 @@ func (c SignOff) apply(x *execution) error {
 		return err
 	}
 	k.Versions = slices.Clone(k.Versions)
-	for i, v := range k.Versions {
-		if !lacks(v) {
-			continue
+	for _, n := range covered {
+		v := &k.Versions[n-1]
+		detail := fmt.Sprintf("below=%d grant=%s", c.Below, cmp.Or(c.Grant, "none"))
+		if c.Version != 0 {
+			detail = "named kept=" + cmp.Or(string(x.state.Schedule().skips(&k, v).Cause), "no")
+			v.NamedAt = x.state.now
 		}
-		k.Versions[i].SignOff = &SignOffRecord{At: x.state.now, By: x.entry.Actor}
-		x.emit(Event{
-			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version, Reason: c.Reason,
-			Detail: fmt.Sprintf("below=%d grant=%s", c.Below, cmp.Or(c.Grant, "none")),
-		})
+		v.SignOff = &SignOffRecord{At: x.state.now, By: x.entry.Actor}
+		if x.state.FeatureLevel() >= KeptLevel {
+			v.release()
+		}
+		x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: c.Reason, Detail: detail})
 	}
 	x.state.setKey(k)
+	return nil
+}
+
+func (c SignOff) check(k *Key) error {
+	switch {
+	case c.Version != 0 && c.Below != 0:
+		return invalid("a sign-off takes either one version (--version) or a range (--below), not both")
+	case c.Version != 0 && k.lacks(c.Version):
+		return refuse(CodeNotFound, "key %s has no version %d", k.Name, c.Version)
+	case c.Version >= k.Primary:
+		return invalid("the primary version of key %s is %d, and only earlier ones can be signed off", k.Name, k.Primary)
+	case c.Version != 0 && k.VersionRecord(c.Version).State >= StateDestroying:
+		return refuse(CodeState, "key %s version %d is %s, so there is nothing to sign off",
+			k.Name, c.Version, k.VersionRecord(c.Version).State)
+	case c.Version == 0 && (c.Below == 0 || c.Below > k.Primary):
+		return invalid("the primary version of key %s is %d, and only earlier ones can be signed off: "+
+			"name the version to which the data has moved (--below)", k.Name, k.Primary)
+	}
 	return nil
 }
 
 // demand asks for those approvals to destroy the key that were not given for the caller's grant.
 func (c SignOff) demand(x *execution, k *Key) error {
 	g := x.state.Access().Grant(c.Grant)
-	if g == nil || !g.givesSignOff() || !g.Scope.has(k) {
+	if c.Version != 0 || g == nil || !g.givesSignOff() || !g.Scope.has(k) {
 		return x.demand(k.Class, ActionDestroy)
 	}
 	x.asked = true
@@ -100,7 +139,8 @@ func (c SignOff) demand(x *execution, k *Key) error {
 		x.state.Approvals().BeyondGrant(g, k)...)
 }
 
-// WithdrawSignOff withdraws the sign-off of one version, or of every version (0). It needs no approval, because it keeps data.
+// WithdrawSignOff withdraws the sign-off of one version, or of every version (0). It also confirms that a version
+// stays which a call has made kept. It needs no approval, because it keeps data.
 type WithdrawSignOff struct {
 	Name    KeyName `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint,omitempty"`
@@ -111,16 +151,15 @@ type WithdrawSignOff struct {
 
 func (c WithdrawSignOff) key() KeyName { return c.Name }
 
-func (c WithdrawSignOff) fits(v KeyVersion) bool {
-	return v.SignedOff() && (c.Version == 0 || c.Version == v.Version)
-}
-
 func (c WithdrawSignOff) apply(x *execution) error {
 	k, err := x.findKey(c.Name)
 	if err := cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(k.Versions, c.fits) {
+	fits := func(v KeyVersion) bool {
+		return (v.SignedOff() || x.state.Schedule().Undecided(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
+	}
+	if !slices.ContainsFunc(k.Versions, fits) {
 		return refuse(CodeState, "key %s has no such sign-off to withdraw: see its versions (conclave key show)", k.Name)
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -128,35 +167,44 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	}
 	x.result.KeyID = k.ID
 	for _, v := range k.Versions {
-		if c.fits(v) {
-			k.withdrawSignOff(x, v.Version, WithdrawnByCommand, c.Reason)
-			k.holdIfInUse(x, v.Version)
+		switch {
+		case !fits(v):
+		case v.SignedOff():
+			k.withdrawSignOff(x, v.Version, WithdrawnByCommand, "", c.Reason)
+			k.holdIfInUse(x, v.Version, "")
+		default:
+			k.keepVersion(x, v.Version, Keep{Cause: KeptByCommand}, c.Reason)
 		}
 	}
 	return nil
 }
 
+// replay is for a command without its events. Machine.Replay has them, and takes each version and its cause from there.
 func (c WithdrawSignOff) replay(r *restore) Taken {
-	k := r.livingKey(c.Name)
-	if k != nil && c.Cancelled && !k.lacks(c.Version) {
-		new(*k).withdrawSignOff(r.execution, c.Version, WithdrawnCancelled, c.Reason)
-		return Taken{Applied: true}
+	lost := lostEvidence{action: ActionWithdrawSignOff, name: c.Name, cause: string(WithdrawnByCommand), reason: c.Reason}
+	if c.Cancelled {
+		lost.cause = string(WithdrawnCancelled)
 	}
-	if k == nil || !slices.ContainsFunc(k.Versions, c.fits) {
-		return Taken{}
+	var taken Taken
+	for _, v := range cmp.Or(r.livingKey(c.Name), new(Key)).Versions {
+		if v.Version == c.Version || (c.Version == 0 && v.SignedOff()) {
+			lost.version = v.Version
+			taken = lost.replay(r)
+		}
 	}
-	return r.repeat("", c)
+	return taken
 }
 
-// withdrawSignOff stores the key without a version's sign-off. Its event carries a command, so that a restore repeats it.
-func (k *Key) withdrawSignOff(x *execution, n Version, cause SignOffCause, reason string) {
+// withdrawSignOff stores the key without a version's sign-off, and keeps the version if the cause is evidence. The event carries a
+// command, so that a restore by any release repeats it.
+func (k *Key) withdrawSignOff(x *execution, n Version, cause SignOffCause, caller Actor, reason string) {
 	v, _ := k.Version(n)
-	was := cmp.Or(v.SignOff, new(SignOffRecord))
 	cancelled := cause == WithdrawnCancelled
-	v.SignOff = &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: x.state.now, WithdrawnFor: cause}
-	v.Spared = v.Spared || cancelled
+	v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
+	v.Spared = v.Spared || (cancelled && x.state.FeatureLevel() < KeptLevel)
+	v.keep(x, Keep{Cause: KeepCause(cause), Caller: caller})
 	k.putVersion(x, v)
-	if cause != WithdrawnByCommand {
+	if cause != WithdrawnByCommand || x.result.Barrier != x.index {
 		x.command = must(EncodeCommand(WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cancelled}))
 		x.state.restriction = x.index
 	}
@@ -171,7 +219,7 @@ func (k *Key) withdrawSignOff(x *execution, n Version, cause SignOffCause, reaso
 func (x *execution) withdrawAllSignOffs() {
 	var signed []Key
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
-		if slices.ContainsFunc(k.Versions, WithdrawSignOff{}.fits) {
+		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.SignedOff() }) {
 			signed = append(signed, *x.state.KeyRecord(name))
 		}
 		return true
@@ -179,7 +227,7 @@ func (x *execution) withdrawAllSignOffs() {
 	for _, k := range signed {
 		for _, v := range k.Versions {
 			if v.SignedOff() {
-				k.withdrawSignOff(x, v.Version, WithdrawnRestored, "whether it was used after its sign-off is not known")
+				k.withdrawSignOff(x, v.Version, WithdrawnRestored, "", "whether it was used after its sign-off is not known")
 			}
 		}
 	}

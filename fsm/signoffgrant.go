@@ -49,6 +49,18 @@ func (g *Grant) demandForSignOff(x *execution) ([]Approval, error) {
 	return merged.Rules, x.need("a holder of sign-off decides alone which versions can be destroyed", merged.Rules...)
 }
 
+// demandForMoveUnderSignOff asks for the approvals to destroy a key that comes under a class's grant of sign-off. The approvers of
+// that grant saw other keys, and a sign-off stays when the key moves back.
+func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
+	grants := x.state.Access().naming(func(g *Grant) bool { return g.givesSignOff() && g.Scope == ScopeOfClass(is.Name) })
+	if len(grants) == 0 || x.state.FeatureLevel() < KeptLevel {
+		return nil
+	}
+	approvals := x.state.Approvals()
+	rules := slices.Concat(approvals.For(ActionDestroy.Deed(), &was), approvals.For(ActionDestroy.Deed(), &is))
+	return x.need("a holder of sign-off on class "+is.Name+" could decide alone which of its versions can be destroyed", rules...)
+}
+
 // BeyondGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
 func (as Approvals) BeyondGrant(g *Grant, k *Key) []Approval {
 	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {

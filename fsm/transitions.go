@@ -62,7 +62,7 @@ func targetOf(c ChangeKey, v KeyVersion) (KeyState, bool) {
 		}
 		return target(action, v.State)
 	case ActionReopen:
-		return StateDeactivated, v.State == StateDeactivated && v.processingEnded()
+		return StateDeactivated, v.State == StateDeactivated && (v.processingEnded() || v.AgreementStopped)
 	case ActionCancelDestroy:
 		// Never to active: whatever was relied on while the destruction was announced may be gone elsewhere. For objects, see revived.
 		return v.Before, v.State == StateDestroyScheduled && v.Before != StateActive && v.Before != StateUnknown

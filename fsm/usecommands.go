@@ -246,9 +246,13 @@ func (c RecordUse) apply(x *execution) error {
 			if used.Asked {
 				v.LastAsked = x.state.now
 			}
+			v.noteMoves(x.state, &k, used)
 		}).put(x.state, k.ID)
+		if validText("", string(used.By), maxActor) != nil { // a refusal would lose the evidence too
+			used.By = ""
+		}
 		k.noteNeed(x, used)
-		k.holdIfInUse(x, used.Version)
+		k.holdIfInUse(x, used.Version, used.By)
 	}
 	return nil
 }

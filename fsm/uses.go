@@ -37,6 +37,10 @@ type VersionUse struct {
 	Protected UseAccount `cbor:"3,keyasint,omitzero"`
 	// LastAsked is when UsedVersion.Asked was last reported. In the key's record it would let a caller outdate requests for approval.
 	LastAsked Time `cbor:"4,keyasint,omitempty" level:"4"`
+	// LateWrite is the last write after the version's first replacement, and LastRewrap the last rewrap of its data. See
+	// Schedule.UnmovedWrite.
+	LateWrite  Time `cbor:"5,keyasint,omitempty" level:"6"`
+	LastRewrap Time `cbor:"6,keyasint,omitempty" level:"6"`
 }
 
 // Ledger answers what a state knows of the uses of keys: budgets, what nodes have in hand of them, and when keys were used.

@@ -1,0 +1,142 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// KeptLevel is the feature level from which evidence outranks a statement. See "Kept versions" in DESIGN.md.
+const KeptLevel = 6
+
+// KeepCause is why a version is kept. The values are stored, and appear in events and in the API.
+type KeepCause string
+
+// The causes. Those that also withdraw a sign-off have the value of that SignOffCause.
+const (
+	KeptRead      KeepCause = "read" // after its data lifetime
+	KeptHeld      KeepCause = "held" // its destruction was held, and no call is known to have caused that
+	KeptUsed                = KeepCause(WithdrawnUsed)
+	KeptAsked               = KeepCause(WithdrawnAsked)
+	KeptByCommand           = KeepCause(WithdrawnByCommand)
+	KeptCancelled           = KeepCause(WithdrawnCancelled)
+)
+
+// keepRanks decides which of two causes a version records. A read is lowest, because a longer lifetime releases it. A person's
+// decision is highest, because it answers the warning about a call. Whatever has no rank keeps nothing.
+var keepRanks = map[KeepCause]int{KeptRead: 1, KeptHeld: 2, KeptUsed: 3, KeptAsked: 3, KeptByCommand: 4, KeptCancelled: 4}
+
+// ByCall reports whether a call is the cause, so that no person has decided yet.
+func (c KeepCause) ByCall() bool { return c == KeptRead || c == KeptUsed || c == KeptAsked }
+
+// Keep is the evidence that a version is needed. No range and no lifetime finishes such a version.
+type Keep struct {
+	Cause KeepCause `cbor:"1,keyasint,omitempty"`
+	At    Time      `cbor:"2,keyasint,omitempty"`
+	// Caller made the call, and is empty if that is not known. No event names them: see Misuse.
+	Caller Actor `cbor:"3,keyasint,omitempty"`
+	// Age is for KeptRead: how long after the version's last write its latest read came.
+	Age time.Duration `cbor:"4,keyasint,omitempty"`
+}
+
+// actionKeep logs evidence that has neither withdrawn a sign-off nor held a destruction.
+const actionKeep Action = "key.keep"
+
+// Kept returns why a version is kept, or nil. The result must not be modified.
+func (s Schedule) Kept(k *Key, v *KeyVersion) *Keep {
+	if v.Kept == nil {
+		return nil
+	}
+	return v.keptIn(s.state.Classes().Record(k.Class))
+}
+
+// keptIn is Schedule.Kept for a class, which may be nil. A class without a lifetime covers no read.
+func (v *KeyVersion) keptIn(c *Class) *Keep {
+	if v.Kept == nil || v.State >= StateDestroying {
+		return nil
+	}
+	if v.Kept.Cause == KeptRead && c != nil && c.DataLifetime >= v.Kept.Age {
+		return nil
+	}
+	return v.Kept
+}
+
+// Undecided returns the evidence of a call that no person has answered, or nil. To order the destruction by name is an answer.
+func (s Schedule) Undecided(k *Key, v *KeyVersion) *Keep {
+	if kept := s.Kept(k, v); kept != nil && kept.Cause.ByCall() && v.DestroyAt.IsZero() {
+		return kept
+	}
+	return nil
+}
+
+// keep adds evidence to a version that the caller stores. A kept version never has a standing sign-off.
+func (v *KeyVersion) keep(x *execution, evidence Keep) {
+	if x.state.FeatureLevel() < KeptLevel || keepRanks[evidence.Cause] == 0 {
+		return
+	}
+	if v.SignedOff() {
+		v.SignOff = v.SignOff.withdrawn(x.state.now, SignOffCause(evidence.Cause))
+	}
+	was := cmp.Or(v.Kept, new(Keep))
+	if keepRanks[evidence.Cause] > keepRanks[was.Cause] || (was.Cause == KeptRead && evidence.Age > was.Age) {
+		evidence.At = cmp.Or(evidence.At, x.first, x.state.now)
+		v.Kept = &evidence
+	}
+	x.state.restriction = x.index // so that its event is saved beside the backups
+}
+
+// keepVersion stores the key with evidence for a version, and logs it.
+func (k *Key) keepVersion(x *execution, n Version, evidence Keep, reason string) {
+	v, _ := k.Version(n)
+	v.keep(x, evidence)
+	k.putVersion(x, v)
+	detail := "cause=" + string(evidence.Cause)
+	if evidence.Age != 0 {
+		detail += " age=" + evidence.Age.String()
+	}
+	x.emit(Event{
+		Action: actionKeep, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: reason, Detail: detail,
+	})
+}
+
+// evidenceOfHold returns what the hold of a destruction shows. That is nothing if the hold only follows from a withdrawal that
+// keeps nothing.
+func (v *KeyVersion) evidenceOfHold(cause InUse, caller Actor) Keep {
+	switch {
+	case cause == InUseAsked || cause == InUseUsed:
+		return Keep{Cause: KeepCause(cause), Caller: caller}
+	case v.Kept != nil && v.Kept.Cause == KeptRead:
+		return Keep{Cause: KeptUsed, Caller: v.Kept.Caller}
+	case cause == InUseUnfinished && (v.withdrawnFor(WithdrawnSearched) || v.withdrawnFor(WithdrawnWritten)):
+		return Keep{}
+	}
+	return Keep{Cause: KeptHeld}
+}
+
+// release answers a version's evidence with a sign-off. The class may then schedule a destruction again that was held.
+func (v *KeyVersion) release() {
+	v.Kept = nil
+	if v.DestroyIfFinished {
+		v.Held = nil
+	}
+}
+
+// checkNotKept refuses a command with UnlessKept if one of its versions is kept.
+func (c ChangeKey) checkNotKept(x *execution, k *Key, fit []Version) error {
+	switch {
+	case !c.UnlessKept:
+		return nil
+	case (c.Action != ActionDeactivate && c.Action != ActionDestroy) || c.OverrideInUse:
+		return invalid("only a deactivation, or a destruction without an override, can depend on a version not being kept")
+	}
+	kept := func(n Version) bool { return x.state.Schedule().Kept(k, k.VersionRecord(n)) != nil }
+	if i := slices.IndexFunc(fit, kept); i >= 0 {
+		return k.errKept(fit[i])
+	}
+	return nil
+}
+
+func (k *Key) errKept(n Version) error {
+	return refuse(CodeState, "key %s version %d is kept, because it was seen to be needed: see why (conclave key dependants)",
+		k.Name, n)
+}

@@ -1,0 +1,70 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// earlierEvidence returns what a state below KeptLevel shows of a version being needed, or nil.
+func (v *KeyVersion) earlierEvidence() *Keep {
+	record := cmp.Or(v.SignOff, new(SignOffRecord))
+	at := cmp.Or(record.WithdrawnAt, v.ChangedAt)
+	switch cause := KeepCause(record.WithdrawnFor); {
+	case v.State >= StateDestroying:
+		return nil
+	case v.Spared:
+		return &Keep{Cause: KeptCancelled, At: at}
+	case keepRanks[cause] != 0:
+		return &Keep{Cause: cause, At: at}
+	case v.Held != nil:
+		return &Keep{Cause: v.evidenceOfHold(v.Held.Cause, "").Cause, At: at}
+	}
+	return nil
+}
+
+// raiseToKeptLevel applies the rules of KeptLevel to what happened before it.
+func (x *execution) raiseToKeptLevel() {
+	var names []KeyName
+	x.state.scanKeys(func(name KeyName, k *Key) bool {
+		concerned := func(v KeyVersion) bool {
+			return v.earlierEvidence() != nil || !v.WrittenAt.IsZero() || k.agreementEnded(&v)
+		}
+		if slices.ContainsFunc(k.Versions, concerned) {
+			names = append(names, name)
+		}
+		return true
+	})
+	for _, name := range names {
+		k, _ := x.state.Key(name)
+		for _, v := range k.Versions {
+			k.raiseVersion(x, v)
+		}
+	}
+	x.noteEarlierReads(func(yield func(*Key) bool) {
+		x.state.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
+	})
+}
+
+func (k *Key) raiseVersion(x *execution, v KeyVersion) {
+	evidence := v.earlierEvidence()
+	// No rewrap was recorded before this level. A sign-off is taken to have followed one.
+	if !v.WrittenAt.IsZero() && !v.SignedOff() && v.State < StateDestroying {
+		x.state.Ledger().current(k).withVersion(v.Version, func(u *VersionUse) {
+			u.noteMoves(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})
+		}).put(x.state, k.ID)
+	}
+	if evidence == nil && !k.agreementEnded(&v) {
+		return
+	}
+	v.AgreementStopped = k.agreementEnded(&v)
+	v.Spared = false
+	v.Kept = evidence
+	k.putVersion(x, v)
+	if evidence == nil {
+		return
+	}
+	if v.SignedOff() {
+		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", "it was seen to be needed before that sign-off")
+	}
+	k.holdIfInUse(x, v.Version, "")
+}

@@ -1,0 +1,55 @@
+package fsm
+
+// SkippedWritten is the cause of a Skipped version that has an UnmovedWrite. It is not kept, because a rewrap lifts it.
+const SkippedWritten = KeepCause(WithdrawnWritten)
+
+// Skipped is a version that a range leaves out.
+type Skipped struct {
+	Version Version
+	Cause   KeepCause
+	At      Time // of the evidence
+}
+
+// Covers divides the versions that a sign-off speaks of into those that it covers, whether or not they are signed off already, and
+// those that it skips.
+func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skipped) {
+	for i := range k.Versions {
+		switch v := &k.Versions[i]; {
+		case v.State >= StateDestroying:
+		case v.Version == c.Version:
+			covered = append(covered, v.Version)
+		case v.Version >= c.Below:
+		case s.skips(k, v).Cause != "":
+			skipped = append(skipped, s.skips(k, v))
+		default:
+			covered = append(covered, v.Version)
+		}
+	}
+	return covered, skipped
+}
+
+// skips returns why a range leaves a version out, or the zero value.
+func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
+	if kept := s.Kept(k, v); kept != nil {
+		return Skipped{v.Version, kept.Cause, kept.At}
+	}
+	if at := s.UnmovedWrite(k, v); !at.IsZero() {
+		return Skipped{v.Version, SkippedWritten, at}
+	}
+	return Skipped{}
+}
+
+// FirstDisputed returns the first version that a range would newly sign off although it was seen to be needed. There is one only
+// below KeptLevel, where a range cannot skip it and the proposer must stop before it.
+func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
+	if s.state.FeatureLevel() >= KeptLevel {
+		return Skipped{}, false
+	}
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		if evidence := v.earlierEvidence(); evidence != nil && v.Version < below && !v.SignedOff() {
+			return Skipped{v.Version, evidence.Cause, evidence.At}, true
+		}
+	}
+	return Skipped{}, false
+}
