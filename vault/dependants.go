@@ -26,10 +26,9 @@ type VersionDependants struct {
 	Remainder     Remainder
 	lastAsked     time.Time // by a caller who had the right and was refused
 
-	Finish    fsm.Finish
-	Finished  bool
-	SignOff   *fsm.SignOffRecord
-	LateWrite fsm.Time // see fsm.KeyVersion.WrittenAt
+	VersionFinish
+	LateWrite    fsm.Time // see fsm.KeyVersion.WrittenAt
+	UnmovedWrite fsm.Time // see fsm.Schedule.UnmovedWrite
 
 	HeldBy       dependence.Obstacle
 	Certificates Unexpired
@@ -37,6 +36,29 @@ type VersionDependants struct {
 	Ends         []fsm.Loss
 	Obstacles    []dependence.Obstacle
 	Protected    bool // its destruction needs an override
+}
+
+// VersionFinish is what has been stated about a version's data, and the evidence against it. It names no caller, so anyone who may
+// read the key may see it.
+type VersionFinish struct {
+	Finish    fsm.Finish
+	Finished  bool
+	SignOff   *fsm.SignOffRecord
+	KeptFor   fsm.KeepCause // empty: it is not kept
+	KeptAt    fsm.Time
+	Undecided bool
+}
+
+// FinishOf returns a version's VersionFinish at a time.
+func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) VersionFinish {
+	schedule := s.Schedule()
+	f := VersionFinish{Finish: schedule.Finish(k, v), SignOff: v.SignOff, Undecided: schedule.Undecided(k, v) != nil}
+	f.Finished = f.Finish.Reached(max(s.Time(), now))
+	if kept := schedule.Kept(k, v); kept != nil {
+		f.KeptFor = kept.Cause
+		f.KeptAt = kept.At
+	}
+	return f
 }
 
 // Unexpired counts a version's certificates. Revoked ones count, because the version signs their revocation.
@@ -60,7 +82,7 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	d := VersionDependants{
 		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
 		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()), Earlier: earlierCallers(s, k, v.Version, record),
-		Finish: s.Schedule().Finish(k, v), SignOff: v.SignOff, LateWrite: v.WrittenAt,
+		LateWrite: v.WrittenAt, UnmovedWrite: s.Schedule().UnmovedWrite(k, v),
 	}
 	told, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	used := d.Overflow
@@ -126,6 +148,7 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 	issuing, _ := s.Issuers().Signing(k.Name)
 	add(dependence.Current, d.Version >= k.Primary || d.State == fsm.StatePreActive || d.Version == issuing.Version)
 	add(dependence.Reserved, k.Name.Own())
+	add(dependence.Kept, d.KeptFor != "")
 	add(dependence.Used, d.LastUsed.After(since) || d.lastAsked.After(since))
 	add(dependence.New, !since.IsZero() && k.VersionRecord(d.Version).CreatedAt.Time().After(since))
 	add(dependence.Gap, d.mayHideUses(since))

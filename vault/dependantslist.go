@@ -136,7 +136,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			d.Ends, d.Certificates = v.ends, certificates[v.Version]
 			d.Remainder = remainders[v.Version]
 			d.addLostWrites(s, k)
-			d.Finished = d.Finish.Reached(max(s.Time(), fsm.TimeOf(now)))
+			d.VersionFinish = FinishOf(s, k, v.KeyVersion, fsm.TimeOf(now))
 			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
 			d.Obstacles = d.obstacles(s, k, idleSince)
 			if names {

@@ -16,6 +16,10 @@ type SignedOff struct {
 	Versions []fsm.Version // that the statement covers
 	Needs    fsm.Needs     // of a dry run
 
+	Skipped      []fsm.Skipped
+	Stopped      bool       // at the skipped version, because the feature level cannot skip it
+	Destructions []fsm.Loss // of covered versions, by their class
+
 	// OtherCount is how many others have called those versions. Others names them, if the caller may see names.
 	OtherCount int
 	Others     []fsm.Actor
@@ -25,42 +29,86 @@ type SignedOff struct {
 // SignOff states that nobody needs a key's old versions. The statement is made for all of their callers, so the result names them.
 func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SignOff, dry bool) (SignedOff, error) {
 	s, err := ds.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
+	if err == nil {
+		s, err = ds.withLatestUses(ctx, s, c, cmd, dry)
+	}
 	if err != nil {
 		return SignedOff{}, err
 	}
-	cmd.Grant = policy.SignOffGrant(s, c, s.KeyRecord(cmd.Name))
 	var out SignedOff
+	if k := s.KeyRecord(cmd.Name); k != nil && cmd.Version == 0 {
+		cmd.Grant = policy.SignOffGrant(s, c, k)
+		first, disputed := s.Schedule().FirstDisputed(k, cmd.Below)
+		if disputed && cmd.Below <= k.Primary && policy.ReliesOnSignOff(s, c, k) {
+			cmd.Below = first.Version
+			out.Skipped = []fsm.Skipped{first}
+			out.Stopped = true
+		}
+	}
 	if dry {
-		out, err = ds.trySignOff(ctx, s, c, cmd)
+		s, out.Needs, err = ds.trySignOff(ctx, s, c, cmd)
+		out.Key, _ = s.Key(cmd.Name)
 	} else {
 		out.Key, out.Index, err = ds.keys.Order(ctx, c, id, cmd.Name, cmd)
+		s = ds.plane.State()
 	}
 	if err != nil {
 		return SignedOff{}, err
 	}
-	out.addCallers(s, c.ID, cmd.Below, ds.callers(ctx, []fsm.KeyID{out.Key.ID}))
+	out.addVersions(s, cmd, ds.plane.Clock.Stamp(ctx))
+	out.addCallers(s, c.ID, ds.callers(ctx, []fsm.KeyID{out.Key.ID}))
 	if !seesCallers(s, c, &out.Key) {
 		out.Others = nil
+	}
+	if dry { // the key as it is, and not as it would be
+		s = ds.plane.State()
+		out.Key, _ = s.Key(cmd.Name)
+		out.Index = s.Applied()
 	}
 	return out, nil
 }
 
-func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff) (SignedOff, error) {
-	if err := policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)); err != nil {
-		return SignedOff{}, err
+// withLatestUses returns a state that has the nodes' unreported uses of the key, if this node decides what the sign-off covers.
+// Otherwise the leader collects them.
+func (ds *Dependants) withLatestUses(
+	ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff, dry bool,
+) (*fsm.State, error) {
+	leaderDecides := !dry && s.FeatureLevel() >= fsm.KeptLevel
+	if leaderDecides || policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)) != nil {
+		return s, nil
 	}
-	_, needs, err := try(ctx, ds.plane, s, c, cmd)
-	k, _ := s.Key(cmd.Name)
-	return SignedOff{Key: k, Index: s.Applied(), Needs: needs}, err
+	_ = ds.plane.CollectUses(ctx, cmd) // the later report of a missing node withdraws the sign-off
+	return ds.plane.Current(ctx)
 }
 
-func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, below fsm.Version, record UseRecord) {
-	for _, v := range out.Key.Versions {
-		if v.Version >= below || v.State >= fsm.StateDestroying {
-			continue
+// trySignOff returns the state that the command would leave, or s with an error.
+func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff) (*fsm.State, fsm.Needs, error) {
+	if err := policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)); err != nil {
+		return s, fsm.Needs{}, err
+	}
+	then, needs, err := try(ctx, ds.plane, s, c, cmd)
+	if err != nil {
+		return s, fsm.Needs{}, err
+	}
+	return then, needs, nil
+}
+
+// addVersions says what became of each version, given the state after the command.
+func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
+	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
+	out.Versions = covered
+	out.Skipped = append(out.Skipped, skipped...)
+	dates := s.Schedule().AutoDestructions(&out.Key, now)
+	for _, n := range covered {
+		if at, planned := dates[n]; planned {
+			out.Destructions = append(out.Destructions, fsm.Loss{Key: out.Key.Name, Version: n, Kind: fsm.DueDestroy, At: at})
 		}
-		out.Versions = append(out.Versions, v.Version)
-		d := dependantsOf(s, &out.Key, &v, record)
+	}
+}
+
+func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecord) {
+	for _, n := range out.Versions {
+		d := dependantsOf(s, &out.Key, out.Key.VersionRecord(n), record)
 		for _, caller := range d.Callers {
 			if caller.Who != signer {
 				out.Others = append(out.Others, caller.Who)

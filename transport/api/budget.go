@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -55,8 +56,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	})
 	at := max(now.Time(), fsm.TimeOf(s.vault.Control.Now()))
 	for i := range k.Versions {
-		f := now.Schedule().Finish(&k, &k.Versions[i])
-		pb.Versions[i].Finish = finishToPB(f, k.Versions[i].SignOff, f.Reached(at))
+		pb.Versions[i].Finish = finishToPB(vault.FinishOf(now, &k, &k.Versions[i], at))
 	}
 	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
 	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))

@@ -84,7 +84,7 @@ func conversions() map[string]conversion {
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows", "Renewal": "the issuer has it"}},
 		"version": {version, func() proto.Message {
 			pb := usedVersion()
-			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(fsm.Finish{}, version.SignOff, false)})
+			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(vault.VersionFinish{SignOff: version.SignOff})})
 			return pb
 		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},

@@ -117,6 +117,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 		MasterGeneration: v.Generation, MadeInSoftware: v.MadeInSoftware, Origin: originToPB(v), Exportable: v.Exportable, Destruction: destructionToPB(v.Destruction),
 		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
 		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden, DeactivatedByCommand: v.DeactivatedByCommand,
+		AgreementStopped: v.AgreementStopped,
 	}, v.Dates)
 }
 
@@ -143,7 +144,7 @@ func changeFromPB(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
 	return fsm.ChangeKey{
 		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Action: actions[r.GetAction()], Reason: r.GetReason(),
 		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()), RefuseSignatures: r.GetRefuseSignatures(),
-		OverrideInUse: r.GetOverrideInUse(), IfFinished: r.GetIfFinished(),
+		OverrideInUse: r.GetOverrideInUse(), IfFinished: r.GetIfFinished(), UnlessKept: r.GetUnlessKept(),
 	}
 }
 

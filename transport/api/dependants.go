@@ -34,7 +34,7 @@ func dependantsToPB(d vault.VersionDependants) *vaultpb.VersionDependants {
 		HeldBy: string(d.HeldBy), Certificates: d.Certificates.Count, CertificatesExpireAt: stamp(d.Certificates.Until),
 		Copies: each(d.Copies, copyToPB), Ends: each(d.Ends, versionEndToPB), NeedsOverride: d.Protected,
 		Obstacles: each(d.Obstacles, func(o dependence.Obstacle) string { return string(o) }),
-		Finish:    finishToPB(d.Finish, d.SignOff, d.Finished), LateWriteAt: stamp(d.LateWrite),
+		Finish:    finishToPB(d.VersionFinish), LateWriteAt: stamp(d.LateWrite), UnmovedWriteAt: stamp(d.UnmovedWrite),
 		Remainder: &vaultpb.VersionRemainder{
 			Writes: d.Remainder.Writes, Rewraps: d.Remainder.Rewraps, Signers: d.Remainder.Signers,
 			Principals: each(d.Remainder.Callers, func(who fsm.Actor) string { return string(who) }),

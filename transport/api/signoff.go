@@ -5,13 +5,17 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // SignOff implements vaultpb.KeysServer.
 func (s keysServer) SignOff(ctx context.Context, r *vaultpb.SignOffRequest) (*vaultpb.SignOffReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.SignOffReply, error) {
-		cmd := fsm.SignOff{Name: fsm.KeyName(r.GetName()), Below: fsm.Version(r.GetBelow()), Reason: r.GetReason()}
+		cmd := fsm.SignOff{
+			Name: fsm.KeyName(r.GetName()), Below: fsm.Version(r.GetBelow()), Version: fsm.Version(r.GetVersion()),
+			Reason: r.GetReason(),
+		}
 		out, err := s.vault.Dependants.SignOff(ctx, c, fsm.RequestID(r.GetRequestId()), cmd, r.GetDryRun())
 		if err != nil {
 			return nil, err
@@ -21,6 +25,7 @@ func (s keysServer) SignOff(ctx context.Context, r *vaultpb.SignOffRequest) (*va
 			Versions:         each(out.Versions, func(v fsm.Version) uint32 { return uint32(v) }),
 			OtherCallers:     each(out.Others, func(who fsm.Actor) string { return string(who) }),
 			OtherCallerCount: uint32(out.OtherCount), CallersIncomplete: out.Incomplete,
+			Skipped: each(out.Skipped, skippedToPB), Stopped: out.Stopped, Destructions: each(out.Destructions, autoDestructionToPB),
 		}, nil
 	})
 }
@@ -33,17 +38,35 @@ func (s keysServer) WithdrawSignOff(ctx context.Context, r *vaultpb.WithdrawSign
 	})
 }
 
-// finishToPB returns nil for a version about which nothing was ever stated.
-func finishToPB(f fsm.Finish, signed *fsm.SignOffRecord, finished bool) *vaultpb.VersionFinish {
-	if f.By == "" && signed == nil {
+// change drops unless_kept below the level that has kept versions, so that a job can set it on any cluster.
+func (s keysServer) change(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
+	cmd := changeFromPB(r)
+	cmd.UnlessKept = cmd.UnlessKept && s.vault.Control.State().FeatureLevel() >= fsm.KeptLevel
+	return cmd
+}
+
+func skippedToPB(s fsm.Skipped) *vaultpb.SkippedVersion {
+	return &vaultpb.SkippedVersion{Version: uint32(s.Version), Cause: string(s.Cause), At: stamp(s.At)}
+}
+
+func autoDestructionToPB(l fsm.Loss) *vaultpb.AutoDestruction {
+	return &vaultpb.AutoDestruction{Version: uint32(l.Version), At: stamp(l.At)}
+}
+
+// finishToPB returns nil for a version about which nothing was ever stated, and which is not kept.
+func finishToPB(s vault.VersionFinish) *vaultpb.VersionFinish {
+	if s.Finish.By == "" && s.SignOff == nil && s.KeptFor == "" {
 		return nil
 	}
-	pb := &vaultpb.VersionFinish{Finished: finished, Statement: string(f.By), At: stamp(f.At)}
-	if signed != nil {
-		pb.SignedOffAt = stamp(signed.At)
-		pb.SignedOffBy = string(signed.By)
-		pb.WithdrawnAt = stamp(signed.WithdrawnAt)
-		pb.WithdrawnFor = string(signed.WithdrawnFor)
+	pb := &vaultpb.VersionFinish{
+		Finished: s.Finished, Statement: string(s.Finish.By), At: stamp(s.Finish.At),
+		KeptFor: string(s.KeptFor), KeptAt: stamp(s.KeptAt), Undecided: s.Undecided,
+	}
+	if s.SignOff != nil {
+		pb.SignedOffAt = stamp(s.SignOff.At)
+		pb.SignedOffBy = string(s.SignOff.By)
+		pb.WithdrawnAt = stamp(s.SignOff.WithdrawnAt)
+		pb.WithdrawnFor = string(s.SignOff.WithdrawnFor)
 	}
 	return pb
 }

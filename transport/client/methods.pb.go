@@ -57,13 +57,14 @@ func (c *Client) ListDependants(ctx context.Context, in *vaultpb.ListDependantsR
 	return invoke[vaultpb.ListDependantsReply](ctx, c, vaultpb.Keys_ListDependants_FullMethodName, in, opts)
 }
 
-// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
-// the right sign-off or the right and approvals to destroy the key.
+// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
+// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
 func (c *Client) SignOff(ctx context.Context, in *vaultpb.SignOffRequest, opts ...grpc.CallOption) (*vaultpb.SignOffReply, error) {
 	return invoke[vaultpb.SignOffReply](ctx, c, vaultpb.Keys_SignOff_FullMethodName, in, opts)
 }
 
-// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
+// stays which a call has made kept. It needs no approval.
 func (c *Client) WithdrawSignOff(ctx context.Context, in *vaultpb.WithdrawSignOffRequest, opts ...grpc.CallOption) (*vaultpb.KeyReply, error) {
 	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_WithdrawSignOff_FullMethodName, in, opts)
 }

@@ -87,10 +87,11 @@ type KeysClient interface {
 	CheckKeyChange(ctx context.Context, in *ChangeKeyRequest, opts ...grpc.CallOption) (*CheckKeyChangeReply, error)
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(ctx context.Context, in *ListDependantsRequest, opts ...grpc.CallOption) (*ListDependantsReply, error)
-	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
-	// the right sign-off or the right and approvals to destroy the key.
+	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
+	// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
 	SignOff(ctx context.Context, in *SignOffRequest, opts ...grpc.CallOption) (*SignOffReply, error)
-	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
+	// stays which a call has made kept. It needs no approval.
 	WithdrawSignOff(ctx context.Context, in *WithdrawSignOffRequest, opts ...grpc.CallOption) (*KeyReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(ctx context.Context, in *GetPublicKeyRequest, opts ...grpc.CallOption) (*PublicKeyReply, error)
@@ -378,10 +379,11 @@ type KeysServer interface {
 	CheckKeyChange(context.Context, *ChangeKeyRequest) (*CheckKeyChangeReply, error)
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error)
-	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It needs feature level 5, and
-	// the right sign-off or the right and approvals to destroy the key.
+	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
+	// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
 	SignOff(context.Context, *SignOffRequest) (*SignOffReply, error)
-	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It needs no approval.
+	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
+	// stays which a call has made kept. It needs no approval.
 	WithdrawSignOff(context.Context, *WithdrawSignOffRequest) (*KeyReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error)

@@ -33,3 +33,12 @@ func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	}
 	return id
 }
+
+// ReliesOnSignOff reports whether a grant of sign-off spares the caller the right or the approvals to destroy a key.
+func ReliesOnSignOff(s *fsm.State, p Principal, k *fsm.Key) bool {
+	if SignOffGrant(s, p, k) == "" {
+		return false
+	}
+	approvals := s.Approvals().For(fsm.ActionDestroy.Deed(), s.Classes().Record(k.Class))
+	return len(approvals) > 0 || Authorize(s, p, fsm.ActionDestroy, s.OfKey(k.Name)) != nil
+}

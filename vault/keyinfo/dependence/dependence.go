@@ -24,6 +24,7 @@ type Obstacle string
 const (
 	Current       Obstacle = "current"  // it is the primary version, a coming one, or the one with which a CA issues
 	Reserved      Obstacle = "reserved" // the key is one of the cluster's own
+	Kept          Obstacle = "kept"     // see fsm.Keep
 	Used          Obstacle = "used"
 	New           Obstacle = "new" // it is younger than the time for which it must be idle
 	Gap           Obstacle = "gap"
@@ -71,7 +72,7 @@ func Narrowed(command fsm.Command) Subject {
 	case fsm.SetKeyClass, fsm.SetBudget, fsm.DestroyObject, fsm.RenameObject, fsm.SetTangNetworks:
 		return Subject{Key: fsm.KeyOf(c)}
 	case fsm.SignOff:
-		return Subject{Key: c.Name, Below: c.Below}
+		return Subject{Key: c.Name, Version: c.Version, Below: c.Below}
 	case fsm.UpdateClass:
 		return Subject{Class: c.Class.Name}
 	}
