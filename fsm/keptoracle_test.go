@@ -25,7 +25,7 @@ type expectation struct {
 
 	named       bool // a person has ordered its destruction by name
 	idle        bool // a job has ordered it without a statement
-	interrupted bool // a hold or a restore may have left its destruction to an officer
+	interrupted bool // a hold, a search or a restore may have left its destruction to an officer
 }
 
 type evidence struct {
@@ -111,6 +111,7 @@ func (p *promise) search(n fsm.Version) {
 	if e := p.of(n); e.signedOff {
 		e.signedOff = false
 		e.doubted, e.logged.doubted = true, true
+		e.interrupted = true
 	}
 }
 

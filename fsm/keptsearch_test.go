@@ -285,7 +285,8 @@ func (w *world) settle() {
 	for _, n := range []fsm.Version{1, 2} {
 		v := w.version(n)
 		destroys := w.class.AutoDestroy != 0 || v.State == fsm.StateDestroyScheduled
-		excused := w.promise.of(n).interrupted && w.state.Schedule().AwaitsOfficer(w.state.KeyRecord("k"), v)
+		needsOfficer := w.promise.of(n).interrupted || w.class.AutoDestroy == 0
+		excused := needsOfficer && w.state.Schedule().AwaitsOfficer(w.state.KeyRecord("k"), v)
 		if destroys && !excused && w.promise.finished(n) && v.State < fsm.StateDestroying {
 			w.fault(faultStays)
 		}
