@@ -264,13 +264,22 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 	s.isKeptFor("")
 }
 
-func TestRaisingTheLevelWeighsEarlierReadsAndWrites(t *testing.T) {
+func TestRaisingTheLevelWeighsEarlierCalls(t *testing.T) {
 	s := rotated(t, 5, expiring())
 	s.live(15)
 	s.isUsed()
 	s.live(16)
 	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.raiseTo(6)
+	s.endsHeld(fsm.InUseUnfinished)
+
+	s = rotated(t, 5, storing(lifetime))
+	s.finishesAfterLifetime()
+	s.retireFinished()
+	s.pass(time.Hour)
+	s.isAskedFor()
+	s.raiseTo(6)
+	s.isKeptFor(fsm.KeptAsked)
 	s.endsHeld(fsm.InUseUnfinished)
 
 	s = rotated(t, 5, storing(0))

@@ -6,7 +6,7 @@ import (
 )
 
 // earlierEvidence returns what a state below KeptLevel shows of a version being needed, or nil.
-func (v *KeyVersion) earlierEvidence() *Keep {
+func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	record := cmp.Or(v.SignOff, new(SignOffRecord))
 	at := cmp.Or(record.WithdrawnAt, v.ChangedAt)
 	switch cause := KeepCause(record.WithdrawnFor); {
@@ -18,6 +18,10 @@ func (v *KeyVersion) earlierEvidence() *Keep {
 		return &Keep{Cause: cause, At: at}
 	case v.Held != nil:
 		return &Keep{Cause: v.evidenceOfHold(v.Held.Cause, "").Cause, At: at}
+	case v.DestroysConditionally(): // without protect_in_use, a call has not held it
+		if use, _ := s.state.Ledger().Record(k.ID).Version(v.Version); use.LastAsked.After(v.ChangedAt) {
+			return &Keep{Cause: KeptAsked, At: use.LastAsked}
+		}
 	}
 	return nil
 }
@@ -27,7 +31,7 @@ func (x *execution) raiseToKeptLevel() {
 	var names []KeyName
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
 		concerned := func(v KeyVersion) bool {
-			return v.earlierEvidence() != nil || !v.WrittenAt.IsZero() || k.agreementEnded(&v)
+			return x.state.Schedule().earlierEvidence(k, &v) != nil || !v.WrittenAt.IsZero() || k.agreementEnded(&v)
 		}
 		if slices.ContainsFunc(k.Versions, concerned) {
 			names = append(names, name)
@@ -46,7 +50,7 @@ func (x *execution) raiseToKeptLevel() {
 }
 
 func (k *Key) raiseVersion(x *execution, v KeyVersion) {
-	evidence := v.earlierEvidence()
+	evidence := x.state.Schedule().earlierEvidence(k, &v)
 	// No rewrap was recorded before this level. A sign-off is taken to have followed one.
 	if !v.WrittenAt.IsZero() && !v.SignedOff() && v.State < StateDestroying {
 		x.state.Ledger().current(k).withVersion(v.Version, func(u *VersionUse) {

@@ -47,7 +47,7 @@ func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found boo
 	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if evidence := v.earlierEvidence(); evidence != nil && v.Version < below && !v.SignedOff() {
+		if evidence := s.earlierEvidence(k, v); evidence != nil && v.Version < below && !v.SignedOff() {
 			return Skipped{v.Version, evidence.Cause, evidence.At}, true
 		}
 	}
