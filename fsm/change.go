@@ -449,7 +449,7 @@ func advice(action Action, from KeyState) string {
 	case action == ActionActivate:
 		return "only a pre-active version can be activated"
 	case action == ActionReopen:
-		return "only a deactivated version that no longer opens its data can be reopened"
+		return "only a deactivated version whose recipient period has ended, or whose key agreements have, can be reopened"
 	case action == ActionResume:
 		return "only a suspended version can be resumed"
 	case action == ActionCancelDestroy:

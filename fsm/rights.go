@@ -61,13 +61,14 @@ const (
 	Mends
 	// Recorded: it reads logs, certificates or shares, and the usage log of the node that was called says who did.
 	Recorded
-	// Level2, Level3, Level5 and Level6: the action is new in that feature level. See State.Admits.
+	// Level2, Level3 and Level5: the action is new in that feature level. See State.Admits.
 	Level2
 	Level3
 	Level5
-	Level6
 	// ByName: no role has it, so only a grant that names it gives it.
 	ByName
+	// Level6 is like Level5. It stands here because the released traits keep their values.
+	Level6
 
 	// The remaining traits are for backups and restores. routine and incidental are the action's Urgency.
 	routine

@@ -118,7 +118,7 @@ func TestADestroyedVersionIsNeitherSignedOffNorFinished(t *testing.T) {
 	}
 }
 
-func TestARestoreSkipsAWithdrawalThatFindsNothing(t *testing.T) {
+func TestARestoreSkipsTheWithdrawalsOfVersionsThatItLacks(t *testing.T) {
 	lost := signedOff(t)
 	lost.rotate()
 	lost.must(fsm.SignOff{Name: "k", Below: 3})
@@ -130,12 +130,14 @@ func TestARestoreSkipsAWithdrawalThatFindsNothing(t *testing.T) {
 
 	backup := cluster(t, true)
 	backup.raiseTo(5)
-	for _, state := range []string{"without the key", "with only its first version"} {
-		taken, told := backup.hear(slices.Concat(withdrawal, cancellation))
-		if !slices.Equal(taken, []fsm.Taken{{}, {}}) || len(told) > 0 {
-			t.Errorf("a backup %s: %+v, %v", state, taken, told)
-		}
-		backup.apply(newKey("k", 1))
+	taken, told := backup.hear(slices.Concat(withdrawal, cancellation))
+	if !slices.Equal(taken, []fsm.Taken{{}, {}}) || len(told) > 0 {
+		t.Errorf("a backup without the key: %+v, %v", taken, told)
+	}
+	backup.must(newKey("k", 1))
+	taken, told = backup.hear(slices.Concat(withdrawal, cancellation))
+	if !slices.Equal(taken, []fsm.Taken{{Applied: true}, {}}) || len(told) != 1 || told[0].Version != 1 {
+		t.Errorf("a backup with only its first version: %+v, %v", taken, told)
 	}
 }
 
