@@ -24,7 +24,8 @@
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
-//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit
+//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit, signoffrange, kept, keptreports,
+//	                       keptraise, keptrestore
 //	classes                classes, classcommands, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands

@@ -139,6 +139,9 @@ part_slow-fsm() {
     END { if (bad) print "the tests of fsm cover less than 95 % of it"; exit bad }'
 }
 
+part sequences "every sequence of five steps keeps the versions that are needed, and destroys the others"
+part_sequences() { gotest -v -run '^TestEverySequence' ./fsm -kept.depth 5; }
+
 # The race detector compiles everything again in any case, so it can do without what a debugger needs.
 raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
 
