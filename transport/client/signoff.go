@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"time"
 
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// SignedOff is the result of [Keys.SignOff].
+// SignedOff is the result of [Keys.SignOff] and [Keys.SignOffVersion].
 type SignedOff struct {
 	Versions []uint32
 	// OtherCallerCount is how many other identities are known to have used those versions. OtherCallers names them, if you may
@@ -15,20 +17,67 @@ type SignedOff struct {
 	OtherCallers     []string
 	// CallersIncomplete reports that the record has gaps, so there may be more callers.
 	CallersIncomplete bool
+	// Skipped has the versions of the range that were not signed off, because they may be needed. They are no error.
+	Skipped []SkippedVersion
+	// Stopped reports that no version after the skipped one was signed off either. That happens only below feature level 6.
+	Stopped bool
+	// DestroyAt says when each of Versions will be destroyed if nobody intervenes, as far as that is planned.
+	DestroyAt map[uint32]time.Time
+}
+
+// SkippedVersion is a version that [Keys.SignOff] has left out.
+type SkippedVersion struct {
+	Version uint32
+	// Cause is command, cancelled, held, used, asked or read for a kept version, which only [Keys.SignOffVersion] finishes. It is
+	// written if the version had a write after its replacement, and no rewrap since.
+	Cause string
+	At    time.Time // of the evidence
 }
 
 // SignOff states that nobody needs the versions of a key below the given one, so that they can be destroyed. Call it after every
 // store and every backup has moved on, with the version that was primary when the re-encryption began. A later use of a version
-// withdraws its sign-off. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
+// withdraws its sign-off. Check [SignedOff.Skipped] for the versions that were seen to be needed. It needs feature level 5, and the
+// right sign-off or the right and approvals to destroy the key.
 func (k Keys) SignOff(ctx context.Context, name string, below uint32, reason string) (SignedOff, error) {
-	reply, err := k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Below: below, Reason: reason})
-	return SignedOff{
-		Versions: reply.GetVersions(), OtherCallers: reply.GetOtherCallers(),
+	return signedOff(k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Below: below, Reason: reason}))
+}
+
+// signOffVersionLevel is the feature level that [Keys.SignOffVersion] needs.
+const signOffVersionLevel = 6
+
+// SignOffVersion states that nobody needs one version, even if it is kept. It carries out a person's decision, so a job should not
+// call it for every version that [Keys.SignOff] skips. It needs the right and approvals to destroy the key. Below feature level 6
+// it gives kind.Unsupported.
+func (k Keys) SignOffVersion(ctx context.Context, name string, version uint32, reason string) (SignedOff, error) {
+	reply, err := k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Version: version, Reason: reason})
+	if kind.Of(err) == kind.InvalidArgument { // a node of release 0.6 ignores the version, and complains of the missing range
+		status, _ := k.client.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+		if level := status.GetFeatureLevel(); level != 0 && level < signOffVersionLevel {
+			err = kind.New(kind.Unsupported, "a sign-off of one version needs feature level 6", nil)
+		}
+	}
+	return signedOff(reply, err)
+}
+
+func signedOff(reply *vaultpb.SignOffReply, err error) (SignedOff, error) {
+	out := SignedOff{
+		Versions: reply.GetVersions(), OtherCallers: reply.GetOtherCallers(), Stopped: reply.GetStopped(),
 		OtherCallerCount: int(reply.GetOtherCallerCount()), CallersIncomplete: reply.GetCallersIncomplete(),
-	}, err
+	}
+	for _, s := range reply.GetSkipped() {
+		out.Skipped = append(out.Skipped, SkippedVersion{Version: s.GetVersion(), Cause: s.GetCause(), At: s.GetAt().AsTime()})
+	}
+	for _, d := range reply.GetDestructions() {
+		if out.DestroyAt == nil {
+			out.DestroyAt = map[uint32]time.Time{}
+		}
+		out.DestroyAt[d.GetVersion()] = d.GetAt().AsTime()
+	}
+	return out, err
 }
 
 // WithdrawSignOff withdraws the sign-off of one version, or of all versions (0), and holds any destruction that depended on it.
+// From feature level 6 those versions are then kept, and it also confirms that a version stays which a call has made kept.
 func (k Keys) WithdrawSignOff(ctx context.Context, name string, version uint32, reason string) (Key, error) {
 	return repliedKey(k.client.WithdrawSignOff(ctx, &vaultpb.WithdrawSignOffRequest{Name: name, Version: version, Reason: reason}))
 }
