@@ -37,9 +37,10 @@ func (d Dependants) Findings() (all []Finding) {
 	var since *timestamppb.Timestamp
 	for _, v := range d.Items {
 		subject := quote.Line(fmt.Sprintf("version %d of %s", v.GetVersion(), v.GetKey()))
-		if f := v.GetFinish(); f.GetAt() != nil || f.GetWithdrawnAt() != nil {
+		if f := v.GetFinish(); f.GetKeptFor() == "" && (f.GetAt() != nil || f.GetWithdrawnAt() != nil) {
 			stated = append(stated, subject+": "+FinishText(f))
 		}
+		all = append(all, needed(subject, v)...)
 		if details := DependantLines(v); len(details) > 0 {
 			all = append(all, Finding{subject + " has dependants", details, true})
 		} else if v.GetRecordedSince() != nil {
@@ -198,6 +199,7 @@ func DependantLines(v *vaultpb.VersionDependants) (all []string) {
 var obstacleTexts = map[dependence.Obstacle]string{
 	dependence.Current:       "it has not been replaced",
 	dependence.Reserved:      "the cluster manages it",
+	dependence.Kept:          "it is kept",
 	dependence.Used:          "it was used",
 	dependence.New:           "it is younger than the idle time",
 	dependence.Gap:           "the record of uses has a gap",

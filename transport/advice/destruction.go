@@ -16,6 +16,13 @@ func AwaitsOfficer(state string, dated bool) bool {
 
 func needsOfficer(s *vaultpb.KeyStep) bool { return fsm.Wait(s.GetWaitsFor()) == fsm.WaitOfficer }
 
+// SignedOffWhileScheduled reports whether a version's sign-off is later than the order to destroy it. Such a sign-off answers
+// whatever took the date from that destruction.
+func SignedOffWhileScheduled(v *vaultpb.KeyVersion) bool {
+	f := v.GetFinish()
+	return f.GetWithdrawnAt() == nil && timeOf(f.GetSignedOffAt()).After(timeOf(v.GetChangedAt()))
+}
+
 // HeldDestructions says, for each version that awaits an officer, why it does and what they can do.
 func HeldDestructions(k *vaultpb.Key) (all []string) {
 	for _, v := range k.GetVersions() {
@@ -29,12 +36,16 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 				suggest.Command("conclave key dependants %s", target), suggest.Command("conclave key cancel-destroy %s", target)))
 			continue
 		}
+		cause := "a restore or a recovery"
+		if SignedOffWhileScheduled(v) {
+			cause = "a hold or a restore"
+		}
 		if len(k.GetSteps()) > 0 && !slices.ContainsFunc(k.GetSteps(), needsOfficer) {
-			all = append(all, fmt.Sprintf("a restore or a recovery interrupted the destruction of version %d, and its class will "+
-				"schedule it again; to keep the version, run: %s", v.GetVersion(), suggest.Command("conclave key cancel-destroy %s", target)))
+			all = append(all, fmt.Sprintf("%s interrupted the destruction of version %d, and its class will schedule it again; "+
+				"to keep the version, run: %s", cause, v.GetVersion(), suggest.Command("conclave key cancel-destroy %s", target)))
 			continue
 		}
-		why, override := "a restore or a recovery removed its date", suggest.Part(nil)
+		why, override := cause+" removed its date", suggest.Part(nil)
 		if v.GetDestructionHeldFor() != "" {
 			why = "it is in use (" + suggest.Command("conclave key dependants %s", target) + ")"
 			override = suggest.Args("--override-in-use --reason WHY")

@@ -11,9 +11,27 @@ import (
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
-// HowToSignOff follows a list of versions that are not finished.
-const HowToSignOff = "rewraps are no proof; when no store and no backup needs a version, say so (from feature level 5): " +
-	"conclave key sign-off NAME --below VERSION"
+// HowToSignOff says how to finish those of the versions for which nothing gives a date.
+func HowToSignOff(versions []*vaultpb.VersionDependants) (hints []string) {
+	var byRange, byName bool
+	for _, v := range versions {
+		switch f := v.GetFinish(); {
+		case f.GetAt() != nil:
+		case f.GetKeptFor() != "":
+			byName = true
+		default:
+			byRange = true
+		}
+	}
+	if byRange {
+		hints = append(hints, "rewraps are no proof; when no store and no backup needs a version, say so (from feature level 5): "+
+			"conclave key sign-off NAME --below VERSION")
+	}
+	if byName {
+		hints = append(hints, "a kept version is finished only by a sign-off that names it: conclave key sign-off NAME --version VERSION")
+	}
+	return hints
+}
 
 var withdrawalTexts = map[fsm.SignOffCause]string{
 	fsm.WithdrawnByCommand: "by a command",
@@ -22,6 +40,9 @@ var withdrawalTexts = map[fsm.SignOffCause]string{
 	fsm.WithdrawnPrimary:   "because it became the primary version again",
 	fsm.WithdrawnRestored:  "by a restore or a recovery",
 	fsm.WithdrawnCancelled: "because its destruction was cancelled",
+	fsm.WithdrawnHeld:      "because its destruction was held",
+	fsm.WithdrawnSearched:  "because a call that named no version may have been for it",
+	fsm.WithdrawnWritten:   "because an earlier write with it was reported afterwards",
 }
 
 // Withdrawal says when and why a version's sign-off was withdrawn, or returns "".
@@ -29,14 +50,17 @@ func Withdrawal(f *vaultpb.VersionFinish) string {
 	if f.GetWithdrawnAt() == nil {
 		return ""
 	}
-	if f.GetSignedOffAt() == nil {
+	if f.GetSignedOffAt() == nil && fsm.SignOffCause(f.GetWithdrawnFor()) == fsm.WithdrawnCancelled {
 		return "its destruction was cancelled on " + plain.Date(f.GetWithdrawnAt().AsTime()) + ", so only a sign-off finishes it"
 	}
 	cause := cmp.Or(withdrawalTexts[fsm.SignOffCause(f.GetWithdrawnFor())], "for the cause "+f.GetWithdrawnFor())
 	return quote.Line("its sign-off was withdrawn on " + plain.Date(f.GetWithdrawnAt().AsTime()) + " " + cause)
 }
 
-// FinishText says whether a version is finished, when it will be, and what became of its sign-off.
+// Objection says why a version is kept, or else why its sign-off was withdrawn. It returns "" if neither is the case.
+func Objection(f *vaultpb.VersionFinish) string { return cmp.Or(Kept(f), Withdrawal(f)) }
+
+// FinishText says whether a version is finished, when it will be, and why it is kept or what became of its sign-off.
 func FinishText(f *vaultpb.VersionFinish) string {
 	date := plain.Date(f.GetAt().AsTime())
 	text := "not finished"
@@ -52,8 +76,8 @@ func FinishText(f *vaultpb.VersionFinish) string {
 	case f.GetAt() != nil:
 		text = "finishes on " + date + ", when its data lifetime ends"
 	}
-	if withdrawal := Withdrawal(f); withdrawal != "" {
-		text += "; " + withdrawal
+	if objection := Objection(f); objection != "" {
+		text += "; " + objection
 	}
 	return quote.Line(text)
 }

@@ -1,6 +1,7 @@
 package advice
 
 import (
+	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -27,19 +28,32 @@ func UnreadableOnceDeactivated(k *vaultpb.Key, version uint32, at time.Time) (al
 	return all
 }
 
-// Reopening points to key reopen if a recipient period that no longer applies has ended some versions, or returns "".
+// AgreementStopped reports whether a version was deactivated while that still ended key agreement, and has not been reopened.
+func AgreementStopped(v *vaultpb.KeyVersion) bool {
+	return v.GetAgreementStopped() && fsm.StateNamed(v.GetState()) == fsm.StateDeactivated
+}
+
+// Reopening points to key reopen if a rule that no longer applies keeps some versions from opening their data, or returns "".
 func Reopening(k *vaultpb.Key, now time.Time) string {
-	var ended []uint32
+	var ended, stopped []uint32
 	for _, v := range k.GetVersions() {
-		allowed := v.GetRecipientPeriodEndsAt() == nil || v.GetRecipientPeriodEndsAt().AsTime().After(now)
-		if allowed && v.GetProcessingEndedAt() != nil && fsm.StateNamed(v.GetState()) == fsm.StateDeactivated {
+		switch end := v.GetRecipientPeriodEndsAt(); {
+		case end != nil && !end.AsTime().After(now):
+		case AgreementStopped(v):
+			stopped = append(stopped, v.GetVersion())
+		case v.GetProcessingEndedAt() != nil && fsm.StateNamed(v.GetState()) == fsm.StateDeactivated:
 			ended = append(ended, v.GetVersion())
 		}
 	}
-	if len(ended) == 0 || !Decrypts(k) {
-		return ""
+	reopen := suggest.Command("conclave key reopen %s --reason WHY", k.GetName())
+	switch {
+	case len(stopped) > 0:
+		all := slices.Sorted(slices.Values(slices.Concat(stopped, ended)))
+		return "warning: key agreement with " + VersionRanges(all) + " of " + k.GetName() +
+			" was stopped earlier, and an upgrade does not undo that; if stored data needs it, run: " + reopen
+	case len(ended) > 0 && Decrypts(k):
+		return "warning: an earlier recipient period has ended decryption with " + VersionRanges(ended) + " of " + k.GetName() +
+			", and a change of class does not undo that; from feature level 5, run: " + reopen
 	}
-	return "warning: an earlier recipient period has ended decryption with " + VersionRanges(ended) + " of " + k.GetName() +
-		", and a change of class does not undo that; from feature level 5, run: " +
-		suggest.Command("conclave key reopen %s --reason WHY", k.GetName())
+	return ""
 }

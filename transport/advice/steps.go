@@ -24,7 +24,7 @@ var waitTexts = map[fsm.Wait]string{
 	fsm.WaitIdle:        "its protection as in use to end",
 	fsm.WaitRotation:    "the next version to take over",
 	fsm.WaitRelease:     "the key's suspension, lockdown or hold to end",
-	fsm.WaitSignOff:     "a sign-off, and is kept for its data",
+	fsm.WaitSignOff:     "a sign-off, because its data may need it",
 	fsm.WaitOfficer:     "an officer",
 }
 

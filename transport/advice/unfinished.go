@@ -36,7 +36,7 @@ func Writes(c *vaultpb.VersionCaller) bool {
 }
 
 // Unmoved names those whom an officer must ask about an unfinished version: its writers, whatever was rewrapped, the signers
-// who never used a later version, and anyone who called after a sign-off.
+// who never used a later version, and anyone who called after a sign-off or has made the version kept.
 func Unmoved(v *vaultpb.VersionDependants) (names []string) {
 	for _, principal := range v.GetRemainder().GetPrincipals() {
 		names = append(names, string(fsm.WhoOf(fsm.Actor(principal))))
@@ -48,6 +48,8 @@ func Unmoved(v *vaultpb.VersionDependants) (names []string) {
 	}
 	if f := v.GetFinish(); f.GetWithdrawnAt() != nil {
 		names = append(names, CallersSince(v, f.GetSignedOffAt().AsTime())...)
+	} else if fsm.KeepCause(f.GetKeptFor()).ByCall() {
+		names = append(names, CallersSince(v, f.GetKeptAt().AsTime().Add(-dependence.LedgerSkew))...)
 	}
 	namesLost := v.GetLastUsedAt() != nil && len(v.GetCallers()) == 0 && len(v.GetGaps()) > 0
 	if len(names) == 0 && (namesLost || v.GetRemainder().GetWrites() > 0 || Unfinished(v, true) != "") {
@@ -56,7 +58,7 @@ func Unmoved(v *vaultpb.VersionDependants) (names []string) {
 	return names
 }
 
-// Outlived names those who called a version after its data lifetime. Unlike a sign-off, a lifetime is not withdrawn by a read.
+// Outlived names those who called a version after its data lifetime. Below fsm.KeptLevel, such a version stays finished.
 func Outlived(v *vaultpb.VersionDependants) []string {
 	if f := v.GetFinish(); fsm.Statement(f.GetStatement()) == fsm.ByDataLifetime {
 		return CallersSince(v, f.GetAt().AsTime())

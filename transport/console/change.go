@@ -81,7 +81,8 @@ var changes = []keyChange{
 	{
 		Name: "reopen", Label: "Reopen", action: vaultpb.KeyAction_KEY_ACTION_REOPEN, Reason: true,
 		will: "Reopen %s", did: "Reopened %s",
-		Does: "A version whose recipient period has ended decrypts again, if its class now allows that. It stays deactivated.",
+		Does: "A version whose recipient period or key agreement has ended opens its data again, if its class now allows that. " +
+			"It stays deactivated.",
 	},
 }
 

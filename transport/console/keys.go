@@ -41,7 +41,9 @@ type keyView struct {
 
 // Decrypts reports whether data may rest under the key.
 func (k keyView) Decrypts() bool {
-	opens := func(a fsm.Action) bool { return a == fsm.OpDecrypt || a == fsm.OpDecapsulate || a == fsm.OpFetch }
+	opens := func(a fsm.Action) bool {
+		return a == fsm.OpDecrypt || a == fsm.OpDecapsulate || a == fsm.OpDerive || a == fsm.OpFetch
+	}
 	return slices.ContainsFunc(usesOf(k.Key), opens)
 }
 

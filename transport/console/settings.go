@@ -132,6 +132,7 @@ type settingView struct {
 	Classes         []*vaultpb.Class
 	Class           string                   // the chosen one; empty: none yet
 	Check           *vaultpb.CheckClassReply // nil: the viewer may not ask for it
+	UnderSignOff    string                   // why the move needs the approvals to destroy
 	Findings        []advice.Finding
 	RequestID, Here string
 }
@@ -177,6 +178,7 @@ func (v *visit) previewClass(view *settingView) error {
 		return err
 	}
 	view.Class = chosen
+	view.UnderSignOff = advice.MoveUnderSignOff(v.ctx(), v, chosen, view.Key.GetClass())
 	q := &vaultpb.ListDependantsRequest{Name: view.Key.GetName()}
 	if answer := advice.AskDependants(v.ctx(), v, q, advice.KeyPatience); answer.Warns() {
 		view.Findings = answer.Findings()

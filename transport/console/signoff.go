@@ -12,11 +12,12 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// signOffView is the form that signs off a version and all earlier ones, or that withdraws one version's sign-off.
+// signOffView is the form that signs off a version, alone or with all earlier ones, or that withdraws its sign-off.
 type signOffView struct {
 	permission
 	Key                     *vaultpb.Key
 	Version                 *vaultpb.KeyVersion
+	Only                    bool                  // the statement names this version, and so overrules the evidence for it
 	Preview                 *vaultpb.SignOffReply // nil for a withdrawal or a refusal
 	Findings                []advice.Finding
 	Reason, RequestID, Here string
@@ -24,6 +25,17 @@ type signOffView struct {
 
 // Covered names the versions of the statement.
 func (s signOffView) Covered() string { return versionList(s.Preview.GetVersions()) }
+
+// Destructions says when the statement would lead to a destruction.
+func (s signOffView) Destructions() []string { return advice.Destructions(s.Preview, true) }
+
+// request is the statement of the form.
+func (s signOffView) request() *vaultpb.SignOffRequest {
+	if s.Only {
+		return &vaultpb.SignOffRequest{Name: s.Key.GetName(), Version: s.Version.GetVersion()}
+	}
+	return &vaultpb.SignOffRequest{Name: s.Key.GetName(), Below: s.Version.GetVersion() + 1}
+}
 
 // Unnamed is the number of other callers whose names the preview lacks.
 func (s signOffView) Unnamed() int {
@@ -60,12 +72,16 @@ func (v *visit) askedSignOff(page string) (signOffView, error) {
 		return signOffView{}, kind.New(kind.InvalidArgument,
 			"a sign-off is for a version that was replaced and is not destroyed: choose one on the key's page", nil)
 	}
-	view := signOffView{Key: k, Version: k.GetVersions()[i], RequestID: newRequestID()}
-	view.Here = strings.TrimPrefix(to(page, "name", k.GetName(), "version", v.get("version")), Prefix)
+	view := signOffView{Key: k, Version: k.GetVersions()[i], Only: v.get("only") == "yes", RequestID: newRequestID()}
+	view.Here = strings.TrimPrefix(to(page, "name", k.GetName(), "version", v.get("version"), "only", v.get("only")), Prefix)
 	if v.r.Method == http.MethodPost { // a link brings no words into the log
 		view.Reason = v.get("reason")
 	}
-	view.permission, err = v.signOffPermission(k.GetName())
+	if view.Only {
+		view.permission, err = v.permission(fsm.ActionDestroy, k.GetName())
+	} else {
+		view.permission, err = v.signOffPermission(k.GetName())
+	}
 	return view, err
 }
 
@@ -84,7 +100,8 @@ func (v *visit) showSignOff(problem error) error {
 }
 
 func (v *visit) previewSignOff(view *signOffView) error {
-	req := &vaultpb.SignOffRequest{Name: view.Key.GetName(), Below: view.Version.GetVersion() + 1, DryRun: true}
+	req := view.request()
+	req.DryRun = true
 	reply, err := v.SignOff(v.ctx(), req)
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline || k == kind.Unauthenticated {
 		return err
@@ -96,7 +113,7 @@ func (v *visit) previewSignOff(view *signOffView) error {
 	view.Needs = approvalsNeeded(reply.GetNeeds())
 	answer := advice.AskDependants(v.ctx(), v, &vaultpb.ListDependantsRequest{Name: req.GetName()}, advice.KeyPatience)
 	answer.Items = slices.DeleteFunc(answer.Items, func(d *vaultpb.VersionDependants) bool {
-		return d.GetVersion() >= req.GetBelow()
+		return !slices.Contains(reply.GetVersions(), d.GetVersion())
 	})
 	view.Findings = answer.Findings()
 	return nil
@@ -114,13 +131,21 @@ func signOff(v *visit) error {
 	if v.get("confirm") != "yes" {
 		return v.showSignOff(kind.New(kind.InvalidArgument, "tick the box to make the statement. Nothing was done", nil))
 	}
-	reply, err := v.SignOff(v.ctx(), &vaultpb.SignOffRequest{
-		RequestId: v.get("id"), Name: k.GetName(), Below: view.Version.GetVersion() + 1, Reason: view.Reason,
-	})
+	req := view.request()
+	req.RequestId = v.get("id")
+	req.Reason = view.Reason
+	reply, err := v.SignOff(v.ctx(), req)
 	if err != nil {
 		return v.unfinished(err, k.GetName(), v.showSignOff)
 	}
-	return v.confirmKey(k, fmt.Sprintf("Signed off %s of %s.", versionList(reply.GetVersions()), k.GetName()))
+	did := "Nothing was signed off."
+	if len(reply.GetVersions()) > 0 {
+		did = fmt.Sprintf("Signed off %s of %s.", versionList(reply.GetVersions()), k.GetName())
+	}
+	for _, clause := range slices.Concat(advice.Skips(reply), advice.Destructions(reply, false)) {
+		did += " " + sentence(clause) + "."
+	}
+	return v.confirmKey(k, did)
 }
 
 func withdrawalPage(v *visit) error { return v.showWithdrawal(nil) }
@@ -130,11 +155,14 @@ func (v *visit) showWithdrawal(problem error) error {
 	if err != nil {
 		return err
 	}
-	if !signedOff(view.Version) {
+	title := "Withdraw a sign-off: "
+	if view.Version.GetFinish().GetUndecided() {
+		title = "Keep a version: "
+	} else if !signedOff(view.Version) {
 		view.permission = permission{Refused: "this version has no sign-off to withdraw"}
 	}
 	name := view.Key.GetName()
-	f := frame{Title: "Withdraw a sign-off: " + name, Section: "keys", Trail: trail(name)}
+	f := frame{Title: title + name, Section: "keys", Trail: trail(name)}
 	return v.render("withdrawal", f.with(problem), view)
 }
 
@@ -152,6 +180,9 @@ func withdrawSignOff(v *visit) error {
 		return v.unfinished(err, req.GetName(), v.showWithdrawal)
 	}
 	did := fmt.Sprintf("Withdrew the sign-off of version %d of %s.", req.GetVersion(), req.GetName())
+	if view.Version.GetFinish().GetUndecided() {
+		did = fmt.Sprintf("Confirmed that version %d of %s stays.", req.GetVersion(), req.GetName())
+	}
 	for _, kv := range reply.GetKey().GetVersions() {
 		if kv.GetVersion() == req.GetVersion() && kv.GetDestroyAt() != nil {
 			did += " It will still be destroyed on " + date(kv.GetDestroyAt()) + ", unless you cancel that."

@@ -79,7 +79,7 @@ func TestEitherRightSignsOffAndWithdraws(t *testing.T) {
 			v.submit("confirm", "yes", "revision", "0").says("has changed since you looked")
 			v.submit("confirm", "yes", "reason", "moved").says("Signed off version 1 of k.", "Finished: kim signed it off")
 			v.follow("Withdraw sign-off of version 1…").submit()
-			v.says("Withdrew the sign-off of version 1 of k.", "Not finished", "by a command", "Withdraw a sign-off, version 1")
+			v.says("Withdrew the sign-off of version 1 of k.", "Not finished; kept since", "withdrew its sign-off", "Withdraw a sign-off, version 1")
 			v.get("withdraw-sign-off?name=k&version=1").says("no sign-off to withdraw")
 		})
 	}
@@ -143,4 +143,55 @@ func TestAVersionShowsWhenItsDataLifetimeEnds(t *testing.T) {
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("Finishes on")
 	age()
 	v.get("key?name=k").says("Finished: its data lifetime ended", "!Sign off up to version 1")
+}
+
+func TestARangeSkipsAKeptVersionWhichASignOffByNameFinishes(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	archived := storedKey(t, c)
+	admin := c.Client(nil)
+	class, _ := c.Node("n1").Replica.State().Classes().Get(fsm.ClassStandard)
+	class.Name = "retiring"
+	class.ProtectInUse = fsm.MinPeriod
+	class.AutoDestroy = fsm.MinPeriod
+	c.Propose(fsm.CreateClass{Class: class})
+	c.Propose(fsm.SetKeyClass{Name: "k", Class: class.Name})
+	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+	must(admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))
+	must(admin.Decrypt(t.Context(), &vaultpb.DecryptRequest{Name: "k", Ciphertext: archived}))
+	must(admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 1})) // the node reports that use
+
+	job := loggedIn(t, c, c.Issue(fsm.RoleUser, "kim", time.Hour, 0))
+	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"sign-off"}, Path: "k"})
+	job.get("key?name=k").says("kept since", "because it was used", "!Sign off up to version 1", "!Sign off only version 1")
+	job.follow("Confirm that version 1 stays…").submit().says("Confirmed that version 1 of k stays.", "Keep a version, version 1")
+	job.get("sign-off?name=k&version=1&only=yes").says("would refuse", "!Confirm")
+	job.get("sign-off?name=k&version=1").says("No version is left to sign off", "!Confirm")
+	job.get("sign-off?name=k&version=2").says("Version 1 is skipped", "Version 2 would be destroyed on")
+	job.submit("confirm", "yes").says("Signed off version 2 of k.", "Skipped version 1", "Version 2 will be destroyed on")
+
+	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Sign off only version 1…")
+	v.says("overrules any evidence", "kept since").submit("confirm", "yes").says("Signed off version 1 of k.", "!kept since")
+}
+
+func TestAMoveUnderAGrantOfSignOffSaysThatItNeedsApproval(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	storedKey(t, c)
+	class, _ := c.Node("n1").Replica.State().Classes().Get(fsm.ClassStandard)
+	class.Name = "jobs"
+	c.Propose(fsm.CreateClass{Class: class})
+	allow(t, c, &vaultpb.Grant{Who: "shop", Actions: []string{"sign-off"}, Path: "class:jobs"})
+	const page = "setting?name=k&set=class&class=jobs"
+	v := loggedIn(t, c, c.AdminCertificate).get(page).says("!approvals to destroy")
+	tara := approverOf(t, c, "destroy")
+	v.get(page).says("needs the approvals to destroy the key").submit().says("Asked for approval")
+	tara.get(v.last.Request.URL.String()).says("holder of sign-off on class jobs")
+}
+
+func TestAStoppedKeyAgreementCanBeReopened(t *testing.T) {
+	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.KeptLevel-1, "n1"))
+	create(t, c.Client(nil), "k", "ecdh-p256")
+	c.Propose(fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "old"})
+	must(c.Client(nil).RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
+	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("ended key agreement").follow("Reopen version 1…")
+	v.submit("reason", "the archive needs it").says("Reopened version 1 of k.", "!ended key agreement")
 }

@@ -90,7 +90,7 @@ func fieldValue(f fsm.Field) string {
 			return date(timestamppb.New(at))
 		}
 	case "rotate_every", "originator_period", "recipient_period", "certificate_life", "min_destroy_wait", "protect_in_use",
-		"decrypt_without_quorum", "data_lifetime", "publish_before", "auto_destroy":
+		"decrypt_without_quorum", "data_lifetime", "publish_before", "auto_destroy", "age":
 		if period, err := time.ParseDuration(f.Value()); err == nil && period == 0 {
 			return "none"
 		} else if err == nil {

@@ -109,6 +109,7 @@ type versionRow struct {
 	Use        *vaultpb.VersionDependants // nil: not known
 	Plans      []plan
 	Steps      []step
+	Releases   bool // it is kept, and the viewer may sign it off by name
 	phases     []phase
 }
 
@@ -180,7 +181,7 @@ func (v *visit) offerSteps(view *keyView) error {
 		case state == fsm.StateDeactivated && row.GetSuspendedFor() != "":
 			names = slices.Concat([]string{"resume"}, names)
 		}
-		if periodEnded(row.KeyVersion) {
+		if periodEnded(row.KeyVersion) || advice.AgreementStopped(row.KeyVersion) {
 			names = slices.Concat([]string{"reopen"}, names)
 		}
 		if finishable(view.Key, row.KeyVersion) {
@@ -189,6 +190,10 @@ func (v *visit) offerSteps(view *keyView) error {
 				return err
 			}
 			view.SignsOff = p.Offered()
+			if p, err = v.permission(fsm.ActionDestroy, view.GetName()); err != nil {
+				return err
+			}
+			row.Releases = p.Offered() && row.GetFinish().GetKeptFor() != ""
 		}
 		for _, name := range names {
 			p, err := v.permission(changeNamed(name).right(), view.GetName())

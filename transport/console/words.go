@@ -38,6 +38,9 @@ var words = template.FuncMap{
 	"lastUse": lastUse, "counted": plain.Count, "release": advice.Release, "keyKind": advice.KindName,
 	"place": advice.Place, "rotation": rotation, "controls": controls, "callers": callers, "lastUsedAt": advice.LastUse,
 	"finish": advice.FinishText, "finishable": finishable, "signedOff": signedOff, "periodEnded": periodEnded,
+	"keepCause": advice.KeepCause, "unmovedWrite": advice.UnmovedWrite, "agreementStopped": advice.AgreementStopped,
+	"signedOffWhileScheduled": advice.SignedOffWhileScheduled,
+
 	"nextStep": advice.Standing, "scheduleHarm": advice.ScheduleHarm,
 
 	"action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,

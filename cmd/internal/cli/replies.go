@@ -195,10 +195,13 @@ func stateOf(o Object) any {
 	return o.Get("state")
 }
 
-// finishOf is what has been stated about a version's data. It returns any as every Column does.
+// finishOf is what has been stated about a version's data, or why it is kept. It returns any as every Column does.
 func finishOf(version Object) any {
 	f, _ := version.Get("finish").(Object)
+	keptFor, _ := f.Get("kept_for").(string)
 	switch {
+	case keptFor != "":
+		return "kept (" + keptFor + ")"
 	case f.Get("finished") == true:
 		return "finished (" + TextOf(f.Get("statement")) + ")"
 	case f.Get("at") != nil:

@@ -143,7 +143,15 @@ type Result struct {
 	Detail    string `json:"detail"`
 	RequestID string `json:"request_id,omitempty"` // of a rotation, noted before it is sent
 
+	Skipped []SkippedVersion `json:"skipped,omitempty"` // by a sign-off
+
 	needsApproval bool
+}
+
+// SkippedVersion is a version that the cluster has left out of a sign-off.
+type SkippedVersion struct {
+	Version uint32 `json:"version"`
+	Cause   string `json:"cause"`
 }
 
 // waiting is shown in place of Failed for a key that only needs approval. Programs still get Failed, as they always have.

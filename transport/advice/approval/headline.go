@@ -58,6 +58,9 @@ func keyAct(command fsm.Command, terms []fsm.Term) string {
 	case fsm.SetKeyClass:
 		return fmt.Sprintf("move key %s to class %s", c.Name, c.Class)
 	case fsm.SignOff:
+		if c.Version != 0 {
+			return "state that no data needs " + versionOf(c.Name, c.Version) + ", so that it can be destroyed even if it is kept"
+		}
 		return fmt.Sprintf("state that no data needs key %s below version %d, so that those versions can be destroyed", c.Name, c.Below)
 	case fsm.SetBudget:
 		if c.Limit.None() {
@@ -70,6 +73,10 @@ func keyAct(command fsm.Command, terms []fsm.Term) string {
 		return fmt.Sprintf("use %s to %s, although its state forbids it", versionOf(c.Name, c.Version), plain.Action(string(c.Operation)))
 	case fsm.SetTemplate:
 		return fmt.Sprintf("set template %s of key %s", c.Template.Name, c.Key)
+	case fsm.CreateClass:
+		if c.Class.AutoDestroy != 0 {
+			return "create class " + c.Class.Name + ", which destroys finished versions automatically"
+		}
 	case fsm.UpdateClass:
 		return "change class " + c.Class.Name
 	case fsm.DeleteClass:
@@ -95,12 +102,14 @@ func stateChange(c fsm.ChangeKey) string {
 		}
 		if c.IfFinished {
 			key += ", provided that it stays finished"
+		} else if c.UnlessKept {
+			key += ", unless it is seen to be needed"
 		}
 		return "destroy " + key
 	case fsm.ActionCancelDestroy:
 		return "cancel the destruction of " + key
 	case fsm.ActionReopen:
-		return "let " + key + " decrypt again after its recipient period"
+		return "let " + key + " decrypt again after its recipient period, or agree on keys again"
 	case fsm.ActionCompromise:
 		return "report " + key + " as compromised"
 	}

@@ -37,7 +37,7 @@ var actionNames = map[fsm.Action]string{
 	fsm.OpRewrap: "re-encrypt", fsm.OpIssue: "issue from a template", "barrier.done": "in force on every node",
 	"request.open": "ask for approval", "request.decide": "decide on a request", "request.end": "close a request",
 	"request.explain": "give a reason for a request", "certificate.revoke": "revoke certificates",
-	fsm.ActionSignOff: "sign off", fsm.ActionReopen: "reopen decryption",
+	fsm.ActionSignOff: "sign off", fsm.ActionReopen: "reopen decryption", "key.keep": "keep a version",
 }
 
 // asides begin the part of an action's description that its name leaves out.

@@ -77,6 +77,8 @@ func outcome(o cli.Object) any {
 	switch o.Get("action") {
 	case "barrier.done":
 		return "in force everywhere"
+	case "key.keep": // the cause comes first, because a person's reason does not give it
+		return strings.TrimSuffix(fields.Find("cause").Text+": "+cli.TextOf(o.Get("reason")), ": ")
 	case "key.export":
 		return fields.Without("form").String() + " " + fields.Find("form").Text // a terminal may cut the form
 	}

@@ -77,7 +77,15 @@ func showResults(e *cli.Env, all []keyResult) error {
 		if !e.Structured() {
 			o.Result = o.ForPeople()
 		}
-		items[i] = cli.Object{{Name: "name", Value: o.Name}, {Name: "result", Value: o.Result}, {Name: "detail", Value: o.Detail}}
+		item := cli.Object{{Name: "name", Value: o.Name}, {Name: "result", Value: o.Result}, {Name: "detail", Value: o.Detail}}
+		var skipped []any // any: as cli.Object holds lists
+		for _, s := range o.Skipped {
+			skipped = append(skipped, cli.Object{{Name: "version", Value: s.Version}, {Name: "cause", Value: s.Cause}})
+		}
+		if len(skipped) > 0 {
+			item = item.With("skipped", skipped)
+		}
+		items[i] = item
 	}
 	table := cli.ColumnsOf("name", "result", "detail")
 	return e.ShowItems(cli.Object{{Name: "items", Value: items}}, cli.Layout{Brief: table, Wide: table})

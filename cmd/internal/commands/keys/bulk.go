@@ -188,7 +188,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case action == "sign-off":
 				err = todo.planSignOffs(cmd.Context(), &b, c, plan)
 			case action == "set-class":
-				err = todo.planMoves(cmd.Context(), &b, c, query, plan)
+				err = todo.planMoves(cmd.Context(), &b, c, query, plan, classOf)
 			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer
 				q := selecting(&vaultpb.ListDependantsRequest{}, query)
 				impact.Warn(e, ofChanged(advice.AskDependants(cmd.Context(), c, q, advice.ManyPatience), plan))
@@ -402,15 +402,18 @@ func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {
 		if o.Finished() {
 			return nil
 		}
-		err := o.Record(j.change(ctx, b, c, j.Keys[i], j.before[o.Name].RequestID))
+		err := o.Record(j.change(ctx, b, c, j.Keys[i], j.before[o.Name].RequestID, o))
 		return cmp.Or(j.note(*o), err)
 	})
 	shown := showResults(b.env, results)
 	return cmp.Or(b.SumUp(results, err, suggest.Command("conclave bulk continue %s", j.file.Name())), shown)
 }
 
-// change does the job for one key. request is the id under which an earlier run asked for its rotation.
-func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen chosenKey, request string) (result, detail string, err error) {
+// change does the job for one key. request is the id under which an earlier run asked for its rotation. A sign-off adds the
+// versions that it skips to o.
+func (j *journal) change(
+	ctx context.Context, b *batch, c *client.Client, chosen chosenKey, request string, o *keyResult,
+) (result, detail string, err error) {
 	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: chosen.Name})
 	k := reply.GetKey()
 	switch {
@@ -425,7 +428,7 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 	case j.Action == "retire":
 		return j.retire(ctx, c, chosen, k)
 	case j.Action == "sign-off":
-		return j.signOff(ctx, c, chosen)
+		return j.signOff(ctx, c, chosen, o)
 	case j.Action == "set-class":
 		return j.move(ctx, c, chosen.Name)
 	case j.Action == "label":
@@ -451,7 +454,7 @@ func (j *journal) change(ctx context.Context, b *batch, c *client.Client, chosen
 		if err := keybatch.CatchUp(ctx, c); err != nil {
 			return "", "", err
 		}
-		return j.change(ctx, b, c, chosen, "")
+		return j.change(ctx, b, c, chosen, "", o)
 	}
 	return resultDone, fmt.Sprintf("version %d", newest(reply.GetKey())), err
 }

@@ -3,6 +3,7 @@ package keys
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,7 +28,9 @@ func (j job) misfit(ctx context.Context, c *client.Client, name string) (string,
 }
 
 // planMoves marks the keys that do not fit, and says what depends on the others.
-func (j job) planMoves(ctx context.Context, b *batch, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult) error {
+func (j job) planMoves(
+	ctx context.Context, b *batch, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
+) error {
 	if _, err := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: j.Class}); err != nil {
 		return err
 	}
@@ -41,6 +44,10 @@ func (j job) planMoves(ctx context.Context, b *batch, c *client.Client, filter *
 	})
 	if err != nil {
 		return err
+	}
+	from := slices.Compact(slices.Sorted(maps.Values(classOf)))
+	if why := advice.MoveUnderSignOff(ctx, c, j.Class, from...); why != "" {
+		b.env.Say("warning: %s", why)
 	}
 	answer := advice.ListDependants(ctx, c, selecting(&vaultpb.ListDependantsRequest{}, filter))
 	impact.Warn(b.env, ofChanged(answer, plan))

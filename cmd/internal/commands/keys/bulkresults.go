@@ -215,13 +215,24 @@ func parseJournal(file io.Reader) (*journal, error) {
 		if !chosen {
 			continue
 		}
-		if details+len(o.Detail) > maxJournalDetails {
+		if details+detailBytes(o) > maxJournalDetails {
 			o.Detail = "see the results file"
+			o.Skipped = nil
 		}
-		details += len(o.Detail) - len(last.Detail)
+		details += detailBytes(o) - detailBytes(last)
 		o.Name, o.RequestID = last.Name, cmp.Or(o.RequestID, last.RequestID) // one copy of each name is kept
 		j.before[o.Name] = o
 	}
+}
+
+// detailBytes is about how much memory the parts of a result take that are only for display.
+func detailBytes(o keyResult) int {
+	const perVersion = 24
+	n := len(o.Detail) + perVersion*cap(o.Skipped)
+	for _, s := range o.Skipped {
+		n += len(s.Cause)
+	}
+	return n
 }
 
 // note appends a line. Only a request id must be durable: whatever else a crash loses, the next run reads from the keys.

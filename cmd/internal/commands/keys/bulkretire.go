@@ -92,7 +92,7 @@ func (j job) planRetirement(
 	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
 	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
 	if err == nil && j.Finished {
-		err = checkFinishedLevel(ctx, c, "--finished")
+		err = checkLevel(ctx, c, "--finished", fsm.FinishedLevel)
 	}
 	if err != nil {
 		return p, err
@@ -168,6 +168,7 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 				Name: chosen.Name, Version: v.GetVersion(), Action: action, Reason: j.loggedReason(),
 				// Without --finished, the statement may still be what exempted the version from a check.
 				IfFinished: j.Finished || (v.GetFinish().GetFinished() && !j.Unfinished),
+				UnlessKept: true, // no person has named this version, and evidence may have come since the list was read
 			}
 			reply, err := c.ChangeKey(ctx, req)
 			if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
@@ -57,23 +58,60 @@ func (j job) contradiction(v *vaultpb.VersionDependants) string {
 
 // keySignOffResult is what a sign-off in bulk, or its dry run, did to one key.
 type keySignOffResult struct {
-	reply   *vaultpb.SignOffReply // nil: nothing was sent
+	reply   *vaultpb.SignOffReply // without versions if nothing was signed off
 	covered []*vaultpb.VersionDependants
 	detail  string
 }
 
-// signOffKey signs off the versions below the chosen one, but stops at the first that contradicts the statement.
+// skipped lists for programs what the cluster has left out.
+func (r keySignOffResult) skipped() (all []keybatch.SkippedVersion) {
+	for _, s := range r.reply.GetSkipped() {
+		all = append(all, keybatch.SkippedVersion{Version: s.GetVersion(), Cause: s.GetCause()})
+	}
+	return all
+}
+
+// clusterSkips asks which versions the cluster would leave out of a range, if any is in doubt. The list of dependants cannot tell,
+// because it lacks the writes and rewraps that nodes have yet to report. The result is nil if nothing is known to be skipped.
+func (j job) clusterSkips(
+	ctx context.Context, c *client.Client, k chosenKey, old []*vaultpb.VersionDependants,
+) (*vaultpb.SignOffReply, error) {
+	doubtful := func(v *vaultpb.VersionDependants) bool {
+		return j.contradiction(v) != "" || v.GetFinish().GetKeptFor() != "" || v.GetUnmovedWriteAt() != nil
+	}
+	if !slices.ContainsFunc(old, doubtful) {
+		return nil, nil
+	}
+	reply, err := c.SignOff(ctx, &vaultpb.SignOffRequest{Name: k.Name, Below: k.Below, DryRun: true})
+	if keybatch.StopsAll(err) {
+		return nil, err
+	}
+	if err != nil || reply.GetStopped() { // the job's own check then applies to every version, and the sign-off reports a refusal
+		return nil, nil
+	}
+	return reply, nil
+}
+
+// signOffKey signs off the versions below the chosen one. The cluster skips those that it knows to be needed. A range cannot leave
+// out any other version, so it stops at the first of those that contradicts the statement.
 func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry bool) (keySignOffResult, error) {
-	var out keySignOffResult
 	answer := advice.ListDependants(ctx, c, &vaultpb.ListDependantsRequest{Name: k.Name})
 	if answer.Err != nil {
-		return out, answer.Err
+		return keySignOffResult{}, answer.Err
+	}
+	old := versionsWhere(answer.Items, func(v *vaultpb.VersionDependants) bool { return v.GetVersion() < k.Below })
+	preview, err := j.clusterSkips(ctx, c, k, old)
+	if err != nil {
+		return keySignOffResult{}, err
 	}
 	req := &vaultpb.SignOffRequest{Name: k.Name, Below: k.Below, Reason: j.Reason, DryRun: dry}
+	out := keySignOffResult{reply: &vaultpb.SignOffReply{}}
 	var stopped string
-	for _, v := range answer.Items {
-		if v.GetVersion() >= k.Below {
-			break
+	for _, v := range old {
+		same := func(s *vaultpb.SkippedVersion) bool { return s.GetVersion() == v.GetVersion() }
+		if i := slices.IndexFunc(preview.GetSkipped(), same); i >= 0 {
+			out.reply.Skipped = append(out.reply.Skipped, preview.GetSkipped()[i])
+			continue
 		}
 		if why := j.contradiction(v); why != "" {
 			stopped = fmt.Sprintf("stopped at version %d (%s); check it, and use conclave key sign-off", v.GetVersion(), why)
@@ -82,25 +120,32 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 		}
 		out.covered = append(out.covered, v)
 	}
-	if len(out.covered) == 0 {
-		out.detail = cmp.Or(stopped, "it has no version to sign off")
-		return out, nil
+	clauses := advice.Skips(out.reply)
+	if len(out.covered) > 0 { // an empty sign-off would still open a request for approval
+		if out.reply, err = c.SignOff(ctx, req); err != nil {
+			return keySignOffResult{}, err
+		}
+		clauses = signOffOutcome(req, out.reply)
+		if len(out.reply.GetNeeds()) > 0 {
+			clauses[0] += ", after approval"
+		}
 	}
-	var err error
-	out.reply, err = c.SignOff(ctx, req)
-	out.detail = signOffDetail(req, out.reply)
-	if len(out.reply.GetNeeds()) > 0 {
-		out.detail += ", after approval"
+	out.covered = versionsWhere(out.covered, func(v *vaultpb.VersionDependants) bool {
+		return slices.Contains(out.reply.GetVersions(), v.GetVersion())
+	})
+	if skipped := out.reply.GetSkipped(); len(skipped) > 0 {
+		clauses = append(clauses, advice.AfterSkip(k.Name, skipped[0], out.reply.GetStopped()))
 	}
-	if stopped != "" {
-		out.detail += "; " + stopped
+	if stopped != "" && !out.reply.GetStopped() {
+		clauses = append(clauses, stopped)
 	}
-	return out, err
+	out.detail = cmp.Or(strings.Join(clauses, "; "), "it has no version to sign off")
+	return out, nil
 }
 
 // planSignOffs tries each key, and names the callers for whom the job speaks.
 func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan []keyResult) error {
-	if err := checkFinishedLevel(ctx, c, "a sign-off"); err != nil {
+	if err := checkLevel(ctx, c, "a sign-off", fsm.FinishedLevel); err != nil {
 		return err
 	}
 	results := make([]keySignOffResult, len(plan))
@@ -110,13 +155,14 @@ func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan 
 		}
 		results[i], err = j.signOffKey(ctx, c, j.Keys[i], true)
 		plan[i].Detail = results[i].detail
+		plan[i].Skipped = results[i].skipped()
 		switch {
 		case keybatch.StopsAll(err):
 			return err
 		case err != nil:
 			plan[i].Result = "would fail"
 			plan[i].Detail = cli.OneLine(err.Error())
-		case results[i].reply == nil:
+		case len(results[i].covered) == 0:
 			plan[i].Result = resultWouldSkip
 		}
 		return nil
@@ -126,9 +172,7 @@ func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan 
 	}
 	var covered []*vaultpb.VersionDependants
 	for _, r := range results {
-		if r.reply != nil {
-			covered = append(covered, r.covered...)
-		}
+		covered = append(covered, r.covered...)
 	}
 	impact.WarnOfCallers(b.env, "the sign-off speaks for these callers", covered, advice.Callers)
 	withdrawn := slices.DeleteFunc(covered, func(v *vaultpb.VersionDependants) bool {
@@ -143,10 +187,11 @@ func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan 
 	return nil
 }
 
-func (j job) signOff(ctx context.Context, c *client.Client, k chosenKey) (result, detail string, err error) {
+func (j job) signOff(ctx context.Context, c *client.Client, k chosenKey, o *keyResult) (result, detail string, err error) {
 	out, err := j.signOffKey(ctx, c, k, false)
-	if out.reply == nil {
+	o.Skipped = out.skipped()
+	if len(out.covered) == 0 {
 		return resultSkipped, out.detail, err
 	}
-	return resultDone, out.detail, cmp.Or(err, keybatch.AwaitForce(ctx, c, out.reply.GetKey()))
+	return resultDone, out.detail, keybatch.AwaitForce(ctx, c, out.reply.GetKey())
 }

@@ -88,6 +88,7 @@ func classCreate(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		sayAll(e, advice.ShortLifetimes(class))
 		reply, err := c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class})
 		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
 		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
@@ -135,6 +136,7 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		sayAll(e, advice.ShortLifetimes(class))
 		would, err := c.CheckClass(cmd.Context(), &vaultpb.CheckClassRequest{Class: class})
 		impact.WarnIfRefused(e, err, "what this does to the keys of the class")
 		impact.WarnOfClass(cmd.Context(), e, c, name, would.GetRaised())
@@ -220,7 +222,7 @@ func classConflict(first *vaultpb.ClassEffect) error {
 		what, first.GetControl(), first.GetWhy()), nil)
 }
 
-// checkMove is checkClass for one key, which may also leave a lockdown.
+// checkMove is checkClass for one key, which may also leave a lockdown, or come under a grant of sign-off.
 func checkMove(e *cli.Env, cmd *cobra.Command, c *client.Client, key, class string) error {
 	move := &vaultpb.ReplayUsesRequest_KeyClass{KeyClass: &vaultpb.SetKeyClassRequest{Name: key, Class: class}}
 	verdict := checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Key: key, Class: &vaultpb.Class{Name: class}},
@@ -229,14 +231,26 @@ func checkMove(e *cli.Env, cmd *cobra.Command, c *client.Client, key, class stri
 		return verdict
 	}
 	left, err := reconcile.LockdownsLeftByMove(cmd.Context(), c, key, class)
-	if err != nil || len(left) == 0 {
+	if err != nil {
 		return cmp.Or(verdict, err)
 	}
-	why := "the key would leave the lockdown " + strings.Join(left, ", ") + ", which needs approval"
-	if verdict != nil {
-		why += "; " + verdict.Error()
+	var why []string
+	if len(left) > 0 {
+		why = append(why, "the key would leave the lockdown "+strings.Join(left, ", ")+", which needs approval")
 	}
-	return kind.New(kind.NeedsApproval, why, nil)
+	now, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: key}) // without it, only the rule of the key's own class is missed
+	if from := now.GetKey().GetClass(); from != class {
+		if signOff := advice.MoveUnderSignOff(cmd.Context(), c, class, from); signOff != "" {
+			why = append(why, signOff)
+		}
+	}
+	if len(why) == 0 {
+		return verdict
+	}
+	if verdict != nil {
+		why = append(why, verdict.Error())
+	}
+	return kind.New(kind.NeedsApproval, strings.Join(why, "; "), nil)
 }
 
 func classDelete(e *cli.Env) *cobra.Command {
@@ -311,7 +325,8 @@ func controls(c *vaultpb.Class) *pflag.FlagSet {
 		"also rotate signing keys, JWT issuers and SSH CAs, and publish each public key this long before it signs, for example 2d; "+
 			"0 disables it")
 	s.Var(cli.Period{Into: &c.AutoDestroy}, "auto-destroy",
-		"schedule the destruction of a version that has been finished for this long, for example 90d; needs --protect-in-use; 0 means never")
+		"schedule the destruction of a version that has been finished for this long, for example 90d; needs --protect-in-use, "+
+			"and the approvals to destroy; 0 means never")
 	s.BoolVar(&c.Mfa, "mfa", c.GetMfa(), "require a second factor to change or export a key of this class")
 	s.StringVar(&c.Lease, "lease", c.GetLease(), "lease mode: strict, leased or available")
 	s.StringVar(&c.UsageLog, "usage-log", c.GetUsageLog(), "usage log mode: forwarded (to a SIEM), durable or buffered")

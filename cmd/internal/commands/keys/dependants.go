@@ -101,6 +101,9 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 			} else if r := v.GetRemainder(); r.GetWrites() > 0 && !v.GetFinish().GetFinished() {
 				detail = advice.WritesAndRewraps(r) + "; " + detail
 			}
+			if write := advice.UnmovedWrite(v); write != "" {
+				detail = write + "; " + detail
+			}
 			detail = advice.FinishText(v.GetFinish()) + "; " + detail
 			if !v.GetFinish().GetFinished() {
 				unfinished = append(unfinished, v)
@@ -109,13 +112,17 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", detail)
 	}
 	impact.WarnOfCallers(e, "these callers have not finished with old versions, and may need even idle ones", unfinished, advice.Unmoved)
-	if slices.ContainsFunc(unfinished, func(v *vaultpb.VersionDependants) bool { return v.GetFinish().GetAt() == nil }) {
-		e.Say("%s", advice.HowToSignOff)
-	}
+	sayAll(e, advice.HowToSignOff(unfinished))
 	impact.SayFindings(e, answer.Gaps()...)
 	e.Say("%s", advice.Unseen)
 	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{
 		Brief: cli.ColumnsOf("key", "version", "state", "idle", "detail"),
 		Wide:  cli.ColumnsOf("key", "version", "state", "idle", "last_used_at", "recorded_since", "detail"),
 	})
+}
+
+func sayAll(e *cli.Env, lines []string) {
+	for _, line := range lines {
+		e.Say("%s", line)
+	}
 }

@@ -98,6 +98,7 @@ func keyGet(e *cli.Env) *cobra.Command {
 		for _, held := range advice.HeldDestructions(reply.GetKey()) {
 			e.Say("%s", held)
 		}
+		sayAll(e, advice.UndecidedVersions(reply.GetKey()))
 		return e.Show(reply, err)
 	})
 	c.Long = c.Short + ". For a wallet's limits and pending transfers, use conclave wallet show. " +

@@ -39,7 +39,7 @@ var changes = []change{
 		vaultpb.KeyAction_KEY_ACTION_DESTROY, false, true},
 	{"cancel-destroy", "Cancel a scheduled destruction; the key returns to its previous state, but a deactivated KMIP object becomes usable",
 		vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY, false, false},
-	{"reopen", "Let versions decrypt again after their recipient period, if their class now allows it",
+	{"reopen", "Let deactivated versions decrypt or agree on keys again, if their class now allows it",
 		vaultpb.KeyAction_KEY_ACTION_REOPEN, true, false},
 }
 
@@ -105,7 +105,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if err == nil {
 			err = checkRefusal(req, reply.GetKey())
 		} else if ch.action == vaultpb.KeyAction_KEY_ACTION_REOPEN {
-			err = explainLevel(cmd.Context(), c, "reopening a version", err)
+			err = explainLevel(cmd.Context(), c, "reopening a version", fsm.FinishedLevel, err)
 		}
 		if advice.Urgent(req) && reply != nil {
 			warnOfCopies(e, reply.GetKey(), req)

@@ -45,6 +45,11 @@ func (j job) unfinished(v *vaultpb.VersionDependants) string {
 // stays decides on one old version of a key in the given class.
 func (j job) stays(v *vaultpb.VersionDependants, class *vaultpb.Class, now time.Time) stay {
 	switch obstacles := j.obstacles(v); {
+	case v.GetFinish().GetKeptFor() != "":
+		return stay{
+			reason: "kept, because " + advice.KeepCause(v.GetFinish().GetKeptFor()), detail: advice.Kept(v.GetFinish()),
+			callers: advice.Unmoved(v),
+		}
 	case j.Finished && !v.GetFinish().GetFinished():
 		s := stay{reason: "not finished", detail: advice.FinishText(v.GetFinish()), callers: advice.Unmoved(v)}
 		if at := v.GetFinish().GetAt(); at != nil {

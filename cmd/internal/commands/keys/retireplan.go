@@ -102,9 +102,7 @@ func (p retirementPlan) warn(e *cli.Env, j job, dryRun bool) {
 	}
 	impact.WarnOfCallers(e, "these callers used versions after they were finished, so the data lifetime may be too short",
 		p.retired, advice.Outlived)
-	if slices.ContainsFunc(p.old, func(v *vaultpb.VersionDependants) bool { return v.GetFinish().GetAt() == nil }) {
-		e.Say("%s", advice.HowToSignOff)
-	}
+	sayAll(e, advice.HowToSignOff(p.old))
 }
 
 // warnOfRemainders names the unfinished versions among the old ones, whether the job skips or retires them.
@@ -118,14 +116,14 @@ func (p retirementPlan) warnOfRemainders(e *cli.Env, j job) {
 	}
 	forced := versionsWhere(p.retired, func(v *vaultpb.VersionDependants) bool { return advice.Unfinished(v, j.Destroy) != "" })
 	impact.WarnOfCallers(e, "--include-unfinished selects versions that these callers may still need", forced, advice.Unmoved)
-	kept := versionsWhere(p.old, func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) != "" })
-	if len(kept) == 0 {
+	skipped := versionsWhere(p.old, func(v *vaultpb.VersionDependants) bool { return j.unfinished(v) != "" })
+	if len(skipped) == 0 {
 		return
 	}
-	heading := "skipping " + plain.Count(len(kept), "idle version") + " that these callers may still need"
-	impact.WarnOfCallers(e, heading, kept, advice.Unmoved)
+	heading := "skipping " + plain.Count(len(skipped), "idle version") + " that these callers may still need"
+	impact.WarnOfCallers(e, heading, skipped, advice.Unmoved)
 	next := "have them rewrap their data, or sign with the new version"
-	if kept[0].GetRemainder() == nil {
+	if skipped[0].GetRemainder() == nil {
 		next = "upgrade the nodes, and run this command again"
 	}
 	e.Say("%s; if the callers confirm that they need nothing, use conclave key sign-off, or add --include-unfinished", next)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,20 +24,19 @@ const callersIncomplete = "warning: the record of uses has gaps, so there may be
 func keySignOff(e *cli.Env) *cobra.Command {
 	req := &vaultpb.SignOffRequest{}
 	var withdraw bool
-	var version uint32
 	c := keyArg(e, "sign-off", "State that no data needs a key's old versions, or withdraw that statement", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) error {
 		if withdraw {
 			reply, err := c.WithdrawSignOff(cmd.Context(), &vaultpb.WithdrawSignOffRequest{
-				RequestId: e.Flags.RequestID, Name: name, Version: version, Reason: req.GetReason(),
+				RequestId: e.Flags.RequestID, Name: name, Version: req.GetVersion(), Reason: req.GetReason(),
 			})
 			for _, held := range advice.HeldDestructions(reply.GetKey()) {
 				e.Say("%s", held)
 			}
-			return e.Show(reply, explainLevel(cmd.Context(), c, "a sign-off", err))
+			return e.Show(reply, explainLevel(cmd.Context(), c, "a sign-off", fsm.FinishedLevel, err))
 		}
-		if req.GetBelow() == 0 {
+		if req.GetBelow() == 0 && req.GetVersion() == 0 {
 			return cli.BadArgument("--below must name the version that was primary when the re-encryption began",
 				suggest.Command("conclave key show %s", name))
 		}
@@ -48,15 +48,20 @@ func keySignOff(e *cli.Env) *cobra.Command {
 		"conclave bulk retire --finished takes them. A sign-off itself stops no use.\n\n" +
 		"You speak for every caller of those versions. Sign off only after every store has been re-encrypted, and every " +
 		"earlier backup has expired. A later use of a version withdraws its sign-off.\n\n" +
-		"It needs feature level 5, and the right sign-off or the right and approvals to destroy the key."
+		"--below needs feature level 5, and the right sign-off or the right and approvals to destroy the key. From level 6 it " +
+		"skips and names the versions that were seen to be needed, and still exits with 0.\n\n" +
+		"--version signs off one version, even if it is kept. It needs feature level 6, and the right and approvals to destroy " +
+		"the key."
 	c.Example = "  conclave key sign-off orders --below 3 --reason re-encrypted\n" +
+		"  conclave key sign-off orders --version 1 --reason \"the archive is deleted\"\n" +
 		"  conclave key sign-off orders --withdraw --version 1"
 	f := c.Flags()
 	f.Uint32Var(&req.Below, "below", 0, "the `version` that was primary when the re-encryption began")
 	f.StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	f.BoolVar(&req.DryRun, "dry-run", false, "change nothing; show the versions and their other callers")
-	f.BoolVar(&withdraw, "withdraw", false, "withdraw sign-offs, and hold any destruction that depends on them")
-	versionFlag(e, c, &version, "with --withdraw, only this version (default: all)")
+	f.BoolVar(&withdraw, "withdraw", false,
+		"withdraw sign-offs and hold any destruction that depends on them, or confirm that a kept version stays")
+	versionFlag(e, c, &req.Version, "sign off only this version; with --withdraw, only this version (default: all)")
 	c.MarkFlagsMutuallyExclusive("below", "withdraw")
 	c.MarkFlagsMutuallyExclusive("below", "version")
 	c.MarkFlagsMutuallyExclusive("dry-run", "withdraw")
@@ -66,16 +71,13 @@ func keySignOff(e *cli.Env) *cobra.Command {
 func signOff(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.SignOffRequest) error {
 	// A new sign-off replaces the record of a withdrawal, so the key is read first. The sign-off reports any error.
 	before, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()})
-	for _, v := range before.GetKey().GetVersions() {
-		withdrawal := advice.Withdrawal(v.GetFinish())
-		if withdrawal != "" && v.GetVersion() < req.GetBelow() && !fsm.StateNamed(v.GetState()).Destroyed() {
-			e.Say("warning: version %d may still be needed: %s; see %s", v.GetVersion(), withdrawal,
-				suggest.Command("conclave key dependants %s --version %d", req.GetName(), v.GetVersion()))
-		}
-	}
 	reply, err := c.SignOff(ctx, req)
-	if err != nil {
-		return explainLevel(ctx, c, "a sign-off", err)
+	warnOfObjections(e, req, before.GetKey(), reply)
+	switch {
+	case err != nil && req.GetVersion() != 0:
+		return explainLevel(ctx, c, "a sign-off with --version", fsm.KeptLevel, err)
+	case err != nil:
+		return explainLevel(ctx, c, "a sign-off", fsm.FinishedLevel, err)
 	}
 	if others := otherCallers(reply); len(others) > 0 {
 		e.Say("warning: the sign-off also speaks for these callers: %s", strings.Join(others, ", "))
@@ -83,25 +85,62 @@ func signOff(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.Sig
 	if reply.GetCallersIncomplete() {
 		e.Say(callersIncomplete)
 	}
-	if e.Structured() {
-		err = e.Print(reply)
-	} else {
-		err = e.WriteText(cli.PrintableLines(req.GetName() + ": " + signOffDetail(req, reply)))
+	if err := showSignOff(e, req, reply); err != nil || len(reply.GetNeeds()) == 0 {
+		return err
 	}
-	if err == nil && len(reply.GetNeeds()) > 0 {
-		return kind.New(kind.NeedsApproval, "the sign-off would need approval", nil)
-	}
-	return err
+	return kind.New(kind.NeedsApproval, "the sign-off would need approval", nil)
 }
 
-func signOffDetail(req *vaultpb.SignOffRequest, reply *vaultpb.SignOffReply) string {
-	switch {
-	case len(reply.GetVersions()) == 0:
-		return fmt.Sprintf("it has no version below %d to sign off", req.GetBelow())
-	case req.GetDryRun():
-		return advice.VersionRanges(reply.GetVersions()) + " would be signed off"
+// warnOfObjections names the versions that a sign-off covers although they may be needed. reply is nil if the sign-off has failed
+// or waits for approval.
+func warnOfObjections(e *cli.Env, req *vaultpb.SignOffRequest, before *vaultpb.Key, reply *vaultpb.SignOffReply) {
+	for _, v := range before.GetVersions() {
+		n := v.GetVersion()
+		covered := slices.Contains(reply.GetVersions(), n)
+		if reply == nil {
+			covered = n == req.GetVersion() || (n < req.GetBelow() && v.GetFinish().GetKeptFor() == "")
+		}
+		if objection := advice.Objection(v.GetFinish()); covered && objection != "" && !fsm.StateNamed(v.GetState()).Destroyed() {
+			e.Say("warning: version %d may still be needed: %s; see %s", n, objection,
+				suggest.Command("conclave key dependants %s --version %d", req.GetName(), n))
+		}
 	}
-	return advice.VersionRanges(reply.GetVersions()) + " signed off"
+}
+
+func showSignOff(e *cli.Env, req *vaultpb.SignOffRequest, reply *vaultpb.SignOffReply) error {
+	skipped := []any{} // any: as cli.Object holds lists
+	for _, s := range reply.GetSkipped() {
+		what := "is skipped"
+		if reply.GetStopped() {
+			what = "and all later ones are left out"
+		}
+		next := advice.AfterSkip(req.GetName(), s, reply.GetStopped())
+		e.Say("warning: version %d %s, because %s (%s); %s", s.GetVersion(), what, advice.KeepCause(s.GetCause()),
+			plain.Date(s.GetAt().AsTime()), next)
+		skipped = append(skipped, cli.Message(s.ProtoReflect()).With("next_step", next))
+	}
+	if e.Structured() {
+		return e.Print(cli.Message(reply.ProtoReflect()).Set("skipped", skipped))
+	}
+	var text strings.Builder
+	for _, clause := range signOffOutcome(req, reply) {
+		text.WriteString(req.GetName() + ": " + clause + "\n")
+	}
+	return e.WriteText(cli.PrintableLines(text.String()))
+}
+
+// signOffOutcome says what was signed off, what was left out, and when that leads to a destruction.
+func signOffOutcome(req *vaultpb.SignOffRequest, reply *vaultpb.SignOffReply) []string {
+	var clauses []string
+	switch versions := reply.GetVersions(); {
+	case len(versions) > 0 && req.GetDryRun():
+		clauses = append(clauses, advice.VersionRanges(versions)+" would be signed off")
+	case len(versions) > 0:
+		clauses = append(clauses, advice.VersionRanges(versions)+" signed off")
+	case len(reply.GetSkipped()) == 0:
+		clauses = append(clauses, fmt.Sprintf("it has no version below %d to sign off", req.GetBelow()))
+	}
+	return slices.Concat(clauses, advice.Skips(reply), advice.Destructions(reply, req.GetDryRun()))
 }
 
 // otherCallers names those for whom a sign-off speaks, apart from its author.
@@ -115,23 +154,26 @@ func otherCallers(reply *vaultpb.SignOffReply) (names []string) {
 	return names
 }
 
-// explainLevel replaces the error of a node that does not know a method or an action of feature level 5. To such a
-// node, an unknown action is one for which nobody has the right.
-func explainLevel(ctx context.Context, c *client.Client, what string, err error) error {
+// explainLevel replaces the error of a node that does not know a method, an action or a field of a feature level. To such a
+// node, an unknown action is one for which nobody has the right, and a request without its unknown field is invalid.
+func explainLevel(ctx context.Context, c *client.Client, what string, needed uint32, err error) error {
 	if k := kind.Of(err); k == kind.Unsupported || k == kind.InvalidArgument || k == kind.Denied {
-		return cmp.Or(checkFinishedLevel(ctx, c, what), err)
+		return cmp.Or(checkLevel(ctx, c, what, needed), err)
 	}
 	return err
 }
 
-// checkFinishedLevel fails if the cluster is known to be below feature level 5. It only explains: the cluster decides.
-func checkFinishedLevel(ctx context.Context, c *client.Client, what string) error {
+// levelReleases names the release that introduced each feature level that checkLevel is asked about.
+var levelReleases = map[uint32]string{fsm.FinishedLevel: "0.6", fsm.KeptLevel: "0.7"}
+
+// checkLevel fails if the cluster is known to be below a feature level. It only explains: the cluster decides.
+func checkLevel(ctx context.Context, c *client.Client, what string, needed uint32) error {
 	status, _ := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	level := status.GetFeatureLevel()
-	if level == 0 || level >= fsm.FinishedLevel {
+	if level == 0 || level >= needed {
 		return nil
 	}
-	why := fmt.Sprintf("%s needs release 0.6 on every node and feature level %d, and the cluster is at level %d",
-		what, fsm.FinishedLevel, level)
+	why := fmt.Sprintf("%s needs release %s on every node and feature level %d, and the cluster is at level %d",
+		what, levelReleases[needed], needed, level)
 	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: "conclave level show"})
 }

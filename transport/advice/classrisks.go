@@ -1,0 +1,90 @@
+package advice
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+// lifetimes are the controls of a class that bring a destruction closer the shorter they are.
+var lifetimes = []struct {
+	control string
+	of      func(*vaultpb.Class) *durationpb.Duration
+}{
+	{"data_lifetime", (*vaultpb.Class).GetDataLifetime},
+	{"auto_destroy", (*vaultpb.Class).GetAutoDestroy},
+}
+
+// ShortLifetimes warns of lifetimes under a day, because someone who writes 84m may mean seven years.
+func ShortLifetimes(c *vaultpb.Class) (all []string) {
+	for _, l := range lifetimes {
+		if d := l.of(c).AsDuration(); d > 0 && d < 24*time.Hour {
+			all = append(all, quote.Line("warning: the "+l.control+" of class "+c.GetName()+" is only "+plain.Duration(d)+
+				"; the unit m means minutes, so write months as days (90d) or years (7y)"))
+		}
+	}
+	return all
+}
+
+// ShortenedLifetimes names the lifetimes that a change of a class sets or shortens.
+func ShortenedLifetimes(was, is *vaultpb.Class) (controls []string) {
+	for _, l := range lifetimes {
+		before, after := l.of(was).AsDuration(), l.of(is).AsDuration()
+		if after != 0 && (before == 0 || after < before) {
+			controls = append(controls, l.control)
+		}
+	}
+	return controls
+}
+
+// Rules is what DestroyNeedsApproval and MoveUnderSignOff read.
+type Rules interface {
+	Status(context.Context, *vaultpb.StatusRequest, ...grpc.CallOption) (*vaultpb.StatusReply, error)
+	ListGrants(context.Context, *vaultpb.ListGrantsRequest, ...grpc.CallOption) (*vaultpb.ListGrantsReply, error)
+	ListApprovals(context.Context, *vaultpb.ListApprovalsRequest, ...grpc.CallOption) (*vaultpb.ListApprovalsReply, error)
+}
+
+// KeepsVersions reports whether the cluster is known to have reached fsm.KeptLevel.
+func KeepsVersions(ctx context.Context, c Rules) bool {
+	status, _ := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	return status.GetFeatureLevel() >= fsm.KeptLevel
+}
+
+// DestroyNeedsApproval reports whether the cluster, or one of the classes, is known to have an approval rule for destructions.
+func DestroyNeedsApproval(ctx context.Context, c Rules, classes ...string) bool {
+	rules, _ := c.ListApprovals(ctx, &vaultpb.ListApprovalsRequest{})
+	return slices.ContainsFunc(rules.GetItems(), func(r *vaultpb.ApprovalRule) bool {
+		applies := r.GetClass() == "" || slices.Contains(classes, r.GetClass())
+		return applies && r.GetOperation() == fsm.ActionDestroy.Deed().Approval && r.GetQuorum() > 0
+	})
+}
+
+// GivesSignOff reports whether a grant lets its holder sign off every key of a class.
+func GivesSignOff(g *vaultpb.Grant, class string) bool {
+	rule := fsm.Rule{Actions: g.GetActions()}
+	return !g.GetDeny() && fsm.Scope(g.GetPath()) == fsm.ScopeOfClass(class) && rule.Names(fsm.ActionSignOff.Deed())
+}
+
+// MoveUnderSignOff explains that a move from some classes to another needs the approvals to destroy. It returns "" if it does not,
+// or if the caller may not read the rules. It is only a preview: the cluster decides.
+func MoveUnderSignOff(ctx context.Context, c Rules, to string, from ...string) string {
+	if !DestroyNeedsApproval(ctx, c, append([]string{to}, from...)...) || !KeepsVersions(ctx, c) {
+		return ""
+	}
+	next := func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }
+	for page := range client.Pages(ctx, c.ListGrants, &vaultpb.ListGrantsRequest{Path: string(fsm.ScopeOfClass(to))}, next) {
+		if slices.ContainsFunc(page.GetItems(), func(g *vaultpb.Grant) bool { return GivesSignOff(g, to) }) {
+			return "class " + to + " has a grant of sign-off, so a move into it needs the approvals to destroy the key"
+		}
+	}
+	return ""
+}

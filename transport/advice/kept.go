@@ -1,0 +1,136 @@
+package advice
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/quote"
+)
+
+var keepTexts = map[fsm.KeepCause]string{
+	fsm.KeptByCommand:  "someone withdrew its sign-off or confirmed that it stays",
+	fsm.KeptCancelled:  "its destruction was cancelled",
+	fsm.KeptHeld:       "its destruction was held",
+	fsm.KeptUsed:       "it was used",
+	fsm.KeptAsked:      "a caller with the right asked for it",
+	fsm.KeptRead:       "it was read after its data lifetime",
+	fsm.SkippedWritten: "it had a write after its replacement, and no rewrap since",
+}
+
+// KeepCause explains why a version is kept, or why a sign-off by range skips it.
+func KeepCause(cause string) string {
+	return cmp.Or(keepTexts[fsm.KeepCause(cause)], quote.Line("it has the cause "+cause))
+}
+
+// Kept says since when and why a version is kept, or returns "".
+func Kept(f *vaultpb.VersionFinish) string {
+	if f.GetKeptFor() == "" {
+		return ""
+	}
+	return "kept since " + plain.Date(f.GetKeptAt().AsTime()) + ", because " + KeepCause(f.GetKeptFor())
+}
+
+// UnmovedWrite says that a sign-off by range skips an old version for a late write, or returns "".
+func UnmovedWrite(v *vaultpb.VersionDependants) string {
+	current := slices.Contains(v.GetObstacles(), string(dependence.Current))
+	if v.GetUnmovedWriteAt() == nil || current || v.GetFinish().GetFinished() {
+		return ""
+	}
+	return "a sign-off by range skips it, because " + KeepCause(string(fsm.SkippedWritten)) +
+		" (the write was on " + plain.Date(v.GetUnmovedWriteAt().AsTime()) + ")"
+}
+
+// needed returns the evidence that a version is needed, which whoever destroys it or signs it off must see.
+func needed(subject string, v *vaultpb.VersionDependants) []Finding {
+	if kept := Kept(v.GetFinish()); kept != "" {
+		return []Finding{{Text: subject + ": " + kept + "; only a sign-off that names it can finish it", Warns: true}}
+	}
+	if write := UnmovedWrite(v); write != "" {
+		return []Finding{{Text: subject + ": " + write, Warns: true}}
+	}
+	return nil
+}
+
+func signOffByName(key string, version uint32) string {
+	return suggest.Command("conclave key sign-off %s --version %d --reason WHY", key, version)
+}
+
+// UndecidedVersions says, for each version that a call has made kept, how to decide on it.
+func UndecidedVersions(k *vaultpb.Key) (all []string) {
+	for _, v := range k.GetVersions() {
+		if !v.GetFinish().GetUndecided() {
+			continue
+		}
+		line := fmt.Sprintf("warning: version %d: %s; confirm that it stays (%s)", v.GetVersion(), Kept(v.GetFinish()),
+			suggest.Command("conclave key sign-off %s --withdraw --version %d", k.GetName(), v.GetVersion()))
+		if v.GetVersion() < k.GetPrimaryVersion() { // no other version can be signed off
+			line += ", or state that no data needs it (" + signOffByName(k.GetName(), v.GetVersion()) + ")"
+		}
+		all = append(all, line)
+	}
+	return all
+}
+
+// AfterSkip returns the next step for a version that a sign-off has left out. stopped is that of the reply.
+func AfterSkip(key string, s *vaultpb.SkippedVersion, stopped bool) string {
+	byName := signOffByName(key, s.GetVersion())
+	switch {
+	case stopped:
+		return fmt.Sprintf("from feature level %d, a sign-off skips only this version; see: conclave level show", fsm.KeptLevel)
+	case fsm.KeepCause(s.GetCause()) == fsm.SkippedWritten:
+		return "rewrap that data and sign off again; if no data needs the version, run: " + byName
+	}
+	return "if no data needs it, someone who may destroy the key can run: " + byName
+}
+
+// Skips names the versions that a sign-off has left out, with one clause for each cause.
+func Skips(reply *vaultpb.SignOffReply) []string {
+	verb := "skipped "
+	if reply.GetStopped() {
+		verb = "stopped at "
+	}
+	var clauses []string
+	for _, g := range groupVersions(reply.GetSkipped(), (*vaultpb.SkippedVersion).GetCause) {
+		clauses = append(clauses, verb+VersionRanges(g.versions)+" ("+KeepCause(g.shared)+")")
+	}
+	return clauses
+}
+
+// Destructions says when the versions of a sign-off will be destroyed, or would be after a dry run.
+func Destructions(reply *vaultpb.SignOffReply, dryRun bool) []string {
+	verb := " will be destroyed on "
+	if dryRun {
+		verb = " would be destroyed on "
+	}
+	date := func(d *vaultpb.AutoDestruction) string { return plain.Date(d.GetAt().AsTime()) }
+	var clauses []string
+	for _, g := range groupVersions(reply.GetDestructions(), date) {
+		clauses = append(clauses, VersionRanges(g.versions)+verb+g.shared)
+	}
+	return clauses
+}
+
+type versionGroup struct {
+	shared   string
+	versions []uint32
+}
+
+// groupVersions keeps the order of the items.
+func groupVersions[T interface{ GetVersion() uint32 }](items []T, by func(T) string) (groups []versionGroup) {
+	for _, item := range items {
+		shared := by(item)
+		i := slices.IndexFunc(groups, func(g versionGroup) bool { return g.shared == shared })
+		if i < 0 {
+			i = len(groups)
+			groups = append(groups, versionGroup{shared: shared})
+		}
+		groups[i].versions = append(groups[i].versions, item.GetVersion())
+	}
+	return groups
+}
