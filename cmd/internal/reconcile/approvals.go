@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -75,4 +76,18 @@ func (p *Plan) planApprovals(context.Context) error {
 func (p *Plan) grantMayNeedApproval() bool {
 	all, err := p.has.approvals()
 	return err != nil || ruleFor(slices.Concat(all, p.want.approvals), fsm.ActionGrant.Deed().Approval) != nil
+}
+
+// destroyNeedsApproval reports whether a change that leads to destructions in some classes will wait for approval. The file's own
+// rules count, because they are applied first.
+func (p *Plan) destroyNeedsApproval(ctx context.Context, classes ...string) bool {
+	rules, _ := p.has.approvals() // the change itself says what a caller could not read
+	rules = slices.Concat(rules, p.want.approvals)
+	for _, name := range classes {
+		rules = append(rules, p.class(name).GetApprovals()...)
+	}
+	guards := func(a *vaultpb.Approval) bool {
+		return a.GetOperation() == fsm.ActionDestroy.Deed().Approval && a.GetQuorum() > 0
+	}
+	return slices.ContainsFunc(rules, guards) && advice.KeepsVersions(ctx, p.client)
 }

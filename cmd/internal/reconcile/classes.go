@@ -31,12 +31,18 @@ func (p *Plan) planClasses(ctx context.Context) error {
 		if p.classes[want.GetName()] = want; err != nil {
 			return fmt.Errorf("class %s: %w", want.GetName(), err)
 		}
+		for _, warning := range advice.ShortLifetimes(want) {
+			p.Say("%s", warning)
+		}
 		switch {
 		case have == nil:
-			p.add(ofClass, want.GetName(), create, neutral, func(ctx context.Context) error {
+			c := p.add(ofClass, want.GetName(), create, neutral, func(ctx context.Context) error {
 				reply, err := p.client.CreateClass(ctx, &vaultpb.CreateClassRequest{Class: want})
 				return cmp.Or(err, advice.CheckProtection(want, reply.GetClass()))
 			}).compare(classForm, have, want).need(needs...).provide(subject(ofClass, want.GetName()))
+			if want.GetAutoDestroy().AsDuration() != 0 && p.destroyNeedsApproval(ctx, want.GetName()) {
+				c.note("approval", "the class destroys versions, so creating it needs the approvals to destroy")
+			}
 		case have.GetBuiltIn():
 			return invalid(ofClass, want.GetName(), errors.New("it is built in and cannot be changed: give your own class another name"))
 		default:
@@ -87,6 +93,8 @@ func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs
 			compare(classForm, from, to).need(needs...).provide(subject(ofClass, name))
 		for j, d := range c.Changes {
 			c.Changes[j].Widens = slices.Contains(lower, d.Field)
+			// Only the line is marked, so that a pipeline needs no flag that it did not need before.
+			c.Changes[j].Rights = d.Rights || slices.Contains(advice.ShortenedLifetimes(from, to), d.Field)
 		}
 		for _, effect := range follows {
 			c.note("at once", effect.GetKey()+": "+effect.GetWhy()).Changes[len(c.Changes)-1].Widens = false

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transit"
@@ -264,6 +265,12 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 	s.widening("controls", "lower", lowered)
 	s.widening("denies", "leave", leaves)
 	s.widening("grants", "come under", gains)
+	signsOff := func(g *vaultpb.Grant) bool { return advice.GivesSignOff(g, to) }
+	if slices.ContainsFunc(grants[fsm.ScopeOfClass(to)], signsOff) && p.destroyNeedsApproval(ctx, from, to) {
+		s.Changes = append(s.Changes, Difference{
+			Field: "approval", Change: "it comes under a grant of sign-off, which needs the approvals to destroy it",
+		})
+	}
 	s.first = s.restrictions(len(lowered)+len(leaves)+len(gains) == 0)
 	return nil
 }

@@ -73,6 +73,18 @@ func (p *keyPlan) Classes() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
+// RestrictingClasses lists those that Restrict moves keys to. Any other class is created after the file's new approval rules,
+// which may apply to it.
+func (p *keyPlan) RestrictingClasses() []string {
+	all := map[string]bool{}
+	for _, s := range p.Steps {
+		if s.first != nil && s.first.Class != nil {
+			all[*s.first.Class] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(all))
+}
+
 // Restrict makes the changes that only take rights away, and leaves those that are not safe yet to Finish. A second call repeats those
 // that failed.
 func (p *keyPlan) Restrict(ctx context.Context) error {

@@ -199,7 +199,7 @@ func (p *Plan) planKeys(ctx context.Context) (err error) {
 	}
 	if len(p.keys.Steps) > 0 {
 		classes := subjects(ofClass, p.keys.Classes())
-		p.add(ofKeys, "", update, restricts, p.keys.Restrict).need(classes...).hidden = true
+		p.add(ofKeys, "", update, restricts, p.keys.Restrict).need(subjects(ofClass, p.keys.RestrictingClasses())...).hidden = true
 		p.add(ofKeys, "", update, widens, p.keys.Finish).need(classes...).provide(ofKeys).hidden = true
 	}
 	return nil
