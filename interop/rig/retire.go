@@ -111,6 +111,7 @@ func (r retirement) retireTooEarly() {
 func (r retirement) retireAfterReencryption() {
 	r.t.Log("the data moves, and the version is destroyed")
 	r.Reencrypt()
+	r.schedule = strings.Replace(r.schedule, "--below $NEW", "--version $OLD", 1) // the cancellation has made it kept
 	r.scheduleDestruction()
 	r.succeeds("reading during the waiting period", r.Read())
 	r.c.Idle(r.t, pastWaitingPeriod)

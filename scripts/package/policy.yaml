@@ -8,7 +8,8 @@
 # These classes rotate their keys without a person. They need feature level 5.
 classes:
   # For data that you keep. A version encrypts for at most a year, and
-  # decrypts until you destroy it.
+  # decrypts until you destroy it. It is not for a blind index, whose old
+  # versions must go on computing MACs.
   - name: stored
     lease: leased
     usage_log: durable
@@ -20,6 +21,7 @@ classes:
 
   # Only for data that expires, such as sessions: OLD VERSIONS ARE DESTROYED.
   # data_lifetime must cover the data, cached data keys and your backups of it.
+  # Once the rule for destroy is in force, creating such a class needs approval.
   - name: expiring
     lease: leased
     usage_log: durable
