@@ -78,3 +78,6 @@ func (l Ledger) HoldsReserve(node NodeID) bool {
 	})
 	return holds
 }
+
+// WritesSince is when nodes began to report late writes. It is zero if they always have, or do not yet.
+func (l Ledger) WritesSince() Time { return l.state.ledger.WritesSince }

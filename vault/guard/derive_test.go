@@ -30,8 +30,8 @@ func (n *node) secret(op fsm.Action, name fsm.KeyName, use func(context.Context,
 	return out, nil
 }
 
-// TestDerive: agreements and decapsulations pass the guard's two checks like any use and come out right. An agreement needs an active
-// key; a decapsulation is a decryption, and goes on when no more is encapsulated.
+// TestDerive: agreements and decapsulations pass the guard's two checks like any use and come out right. Both are
+// decryptions, so they go on after a deactivation, when no more is encapsulated.
 func TestDerive(t *testing.T) {
 	n := newNode(t)
 	n.create("dh", hsm.ECDHX25519, "")
@@ -72,8 +72,12 @@ func TestDerive(t *testing.T) {
 		t.Errorf("decapsulated %x, %v; want %x", got, err, shared)
 	}
 
+	n.apply(fsm.ChangeKey{Name: "dh", Action: fsm.ActionDeactivate, Reason: "test"})
+	if again, err := n.secret(fsm.OpDerive, "dh", agree); err != nil || !bytes.Equal(again, got) {
+		t.Errorf("deactivated: agreed on %x, %v; want %x", again, err, got)
+	}
 	n.between = func() {
-		n.apply(fsm.ChangeKey{Name: "dh", Action: fsm.ActionDeactivate, Reason: "test"})
+		n.apply(fsm.ChangeKey{Name: "dh", Action: fsm.ActionCompromise, Reason: "test"})
 		n.between = nil
 	}
 	_, err = n.secret(fsm.OpDerive, "dh", agree)

@@ -107,10 +107,8 @@ func New(cfg Config) *Guard {
 		cfg.WantAvailable = func() {}
 	}
 	g := &Guard{cfg: cfg, cache: newCache(cfg.CacheKeys), decisions: newDecisions(), ledger: newLedger(cfg.Node, cfg.Boot)}
-	for used, at := range cfg.Uses.Before {
-		t := &tally{recovered: true}
-		t.note(at.UnixMilli())
-		g.ledger.tallies[accountID{fsm.KeyID(used.KeyID), fsm.Version(used.Version)}] = t
+	for use := range cfg.Uses.Before {
+		g.ledger.remember(use)
 	}
 	return g
 }

@@ -59,6 +59,7 @@ type node struct {
 	loaded   func() // runs when a check has loaded the state
 	uses     string // the folder of the usage log
 	log      *usage.Log
+	skew     atomic.Int64 // of the clock that dates uses
 	stopUses func()
 	receiver func(end uint64) error
 	syncing  atomic.Pointer[func()] // runs while the usage log is made durable
@@ -122,9 +123,15 @@ func newNodeAtLevel(t testing.TB, level uint32) *node {
 // recording opens a usage log and writes it until the test ends.
 func (n *node) recording() *usage.Log {
 	n.t.Helper()
-	n.uses = filepath.Join(n.t.TempDir(), "usage")
+	return n.recordingIn(filepath.Join(n.t.TempDir(), "usage"))
+}
+
+func (n *node) recordingIn(dir string) *usage.Log {
+	n.t.Helper()
+	n.uses = dir
 	l, err := usage.Open(usage.Config{
-		Dir: n.uses, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "boot", Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Dir: n.uses, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "boot", Logger: slog.New(slog.DiscardHandler),
+		Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 		Sync: func(f *os.File) error {
 			if do := n.syncing.Load(); do != nil {
 				(*do)()

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
 // ledger is what this process knows of the use of keys: blocks of use budgets, and which versions were used lately.
@@ -16,6 +17,8 @@ type ledger struct {
 	mu       sync.Mutex
 	accounts map[accountID]*account
 	tallies  map[accountID]*tally
+	// recovered has the uses from before a restart, until weighRecovered has looked at them.
+	recovered map[accountID][]usage.LastUse
 
 	repaying  turn // held while loans are reported
 	recording turn // held from taking uses out of the tallies until they are committed or put back
@@ -30,10 +33,18 @@ type tally struct {
 	idle  int32 // sweeps
 	loan  loan
 
-	wrote     atomic.Int64 // see fsm.UsedVersion.WroteAt
-	urgent    atomic.Bool  // the next sweep reports it
-	recovered bool         // last comes from the usage log, and no sweep has looked at it
+	// See fsm.UsedVersion for these three.
+	wrote, rewrapped atomic.Int64
+	by               atomic.Pointer[fsm.Actor]
+
+	urgent atomic.Bool // the next sweep reports it
 }
+
+// pending reports whether the tally has anything to report.
+func (t *tally) pending() bool { return t.last.Load() != 0 || t.count.Load() != 0 || t.moved() }
+
+// moved reports whether the tally has a late write or a rewrap, for which no later use can stand.
+func (t *tally) moved() bool { return t.wrote.Load() != 0 || t.rewrapped.Load() != 0 }
 
 // note takes the time of a use, unless a later one is known.
 func (t *tally) note(at int64) { advance(&t.last, at) }
@@ -45,7 +56,20 @@ func advance(latest *atomic.Int64, at int64) {
 }
 
 func newLedger(node fsm.NodeID, boot string) *ledger {
-	return &ledger{node: node, boot: boot, accounts: map[accountID]*account{}, tallies: map[accountID]*tally{}}
+	return &ledger{
+		node: node, boot: boot,
+		accounts: map[accountID]*account{}, tallies: map[accountID]*tally{}, recovered: map[accountID][]usage.LastUse{},
+	}
+}
+
+// tallyOf finds or opens a tally; mu is held.
+func (l *ledger) tallyOf(id accountID) *tally {
+	t := l.tallies[id]
+	if t == nil {
+		t = &tally{}
+		l.tallies[id] = t
+	}
+	return t
 }
 
 // accounts are what an operation is charged to; nil where nothing limits it.
@@ -71,10 +95,7 @@ func (l *ledger) of(s *fsm.State, op fsm.Action, sel Selected) accounts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id := accountID{k.ID, sel.Version.Version}
-	if a.tally = l.tallies[id]; a.tally == nil {
-		a.tally = &tally{}
-		l.tallies[id] = a.tally
-	}
+	a.tally = l.tallyOf(id)
 	a.counted = op.CountsAsUse() && s.Ledger().CountsForRotation(k)
 	if op.CountsAsUse() && !s.Ledger().Limit(k).None() {
 		a.limit = l.open(accountID{key: k.ID})

@@ -1,48 +1,141 @@
 package guard
 
-import "github.com/conclave-vault/conclave/fsm"
+import (
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+)
 
-// noteUse adds a use to its version's tally. A use that speaks against the version being finished is reported by the next sweep.
-func (t *tally) noteUse(s *fsm.State, op fsm.Action, sel *Selected, at fsm.Time) {
-	v := sel.Version
-	if v.Version >= sel.Key.Primary || s.FeatureLevel() < fsm.FinishedLevel {
+// This file collects what a node's calls say about a version being needed. See "Evidence that a version is needed" in
+// vault/DESIGN.md.
+
+// noteUse adds a result to its version's tally. The call chose its version in the record chosen, and sel is the deciding check's.
+// A use that speaks against the version being finished is reported by the next sweep.
+func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.Key, sel *Selected, at fsm.Time) {
+	k, v := sel.Key, sel.Version
+	newest := int(v.Version) == len(k.Versions)
+	if (newest && v.State == fsm.StateActive) || s.FeatureLevel() < fsm.FinishedLevel {
 		t.note(int64(at))
 		return
 	}
-	if v.SignedOff() { // the use is the later of the two, even if this node's clock is slow
+	// A use that follows a statement or a replacement is dated after it, even if this node's clock is slow.
+	stated := v.SignedOff() || (v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.WithdrawnSearched)
+	if stated {
 		at = max(at, v.SignOff.At+1)
 	}
-	writes := op.Deed().Protects() && sel.Key.Issues == ""
-	if writes {
+	urgent := stated
+	switch replaced := chosen.ReplacedAt(v.Version); {
+	case replaced.IsZero():
+	case isWrite(s, op, k):
+		at = max(at, replaced+1)
 		advance(&t.wrote, int64(at))
+		urgent = urgent || at.After(v.WrittenAt.Add(recordEvery))
+	case op == fsm.OpRewrap:
+		advance(&t.rewrapped, int64(at))
+	}
+	if v.Version == k.Primary && v.State == fsm.StateActive {
+		t.calledBy("") // its callers take turns, and naming each would allocate
+	} else {
+		t.calledBy(who)
+		urgent = urgent || s.Schedule().Outlives(k, v, at)
 	}
 	t.note(int64(at))
-	if v.SignedOff() || (writes && at.After(v.WrittenAt.Add(recordEvery))) {
+	if urgent {
 		t.urgent.Store(true)
 	}
+}
+
+// isWrite reports whether an operation protects new data. An issuer's old versions sign revocation data, which is none.
+func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool { return s.Originates(op) && k.Issues == "" }
+
+// calledBy remembers the latest caller. It stores a copy, because a pointer into a decision would keep the key's record in memory.
+func (t *tally) calledBy(who fsm.Actor) {
+	if t.caller() != who {
+		t.by.Store(new(who))
+	}
+}
+
+func (t *tally) caller() fsm.Actor {
+	if who := t.by.Load(); who != nil {
+		return *who
+	}
+	return ""
+}
+
+// followsRewrap reports whether the tally has a write that would make ranges skip the version again.
+func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
+	if t.wrote.Load() == 0 {
+		return false
+	}
+	told, _ := s.Ledger().Record(id.key).Version(id.version)
+	return told.LastRewrap.After(told.LateWrite)
 }
 
 // notePublic adds an operation with a public key to the ledger if it shows a need for the version. An encryption does, because
-// only the private key opens its result. A verification outlives the private key, so it only counts against a sign-off.
-func (g *Guard) notePublic(op fsm.Action, sel Selected) {
-	s := g.cfg.State()
-	if s.FeatureLevel() >= fsm.FinishedLevel && (op.Deed().Protects() || sel.Version.SignedOff()) {
-		g.ledger.of(s, op, sel).tally.noteUse(s, op, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
+// only the private key opens its result. A verification does not, because it outlives the private key.
+func (g *Guard) notePublic(op fsm.Action, who fsm.Actor, sel Selected) {
+	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.Originates(op) {
+		g.ledger.of(s, op, sel).tally.noteUse(s, op, who, sel.Key, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
 	}
 }
 
-// presumeWrite is for a use from before a restart, whose operation is not known. Unless the cluster has heard of that use, it
-// counts as a write. The ledger's mu is held.
-func (t *tally) presumeWrite(s *fsm.State, id accountID) {
-	if !t.recovered {
+// remember takes a use from before a restart. The guard is not in use yet.
+func (l *ledger) remember(use usage.LastUse) {
+	id := accountID{fsm.KeyID(use.Of.KeyID), fsm.Version(use.Of.Version)}
+	l.tallyOf(id).note(use.Time.UnixMilli())
+	l.recovered[id] = append(l.recovered[id], use)
+}
+
+// weighRecovered adds to a tally what its uses from before a restart show, once the state is as new as they are. Until then it
+// may lack the version's replacement. The ledger's mu is held.
+func (l *ledger) weighRecovered(s *fsm.State, id accountID, t *tally) {
+	uses := l.recovered[id]
+	if len(uses) == 0 {
 		return
 	}
-	t.recovered = false
+	latest := uses[0]
+	for _, use := range uses {
+		if use.Time.After(latest.Time) {
+			latest = use
+		}
+	}
+	if s.Applied() >= latest.Index {
+		if delete(l.recovered, id); len(l.recovered) == 0 {
+			l.recovered = nil // an empty map keeps its memory
+		}
+	}
 	k := s.KeyRecordByID(id.key)
+	if s.FeatureLevel() < fsm.FinishedLevel || k == nil || k.ReplacedAt(id.version).IsZero() {
+		return
+	}
 	told, _ := s.Ledger().Record(id.key).Version(id.version)
-	at := t.last.Load()
-	if s.FeatureLevel() >= fsm.FinishedLevel && k != nil && id.version < k.Primary && fsm.Time(at).After(told.LastUsed) {
-		advance(&t.wrote, at)
+	for _, use := range uses {
+		switch op, at := fsm.Action(use.Action), fsm.TimeOf(use.Time); {
+		case isWrite(s, op, k) && unreportedLateWrite(s, k, told, use):
+			advance(&t.wrote, int64(max(at, k.ReplacedAt(id.version)+1)))
+			t.urgent.Store(true)
+		case op == fsm.OpRewrap && s.FeatureLevel() >= fsm.KeptLevel && at.After(max(told.LastRewrap, k.ReplacedAt(id.version))):
+			advance(&t.rewrapped, int64(at))
+		}
+	}
+	if fsm.TimeOf(latest.Time).After(told.LastUsed) {
+		if t.caller() == "" { // or this process has had a later one
+			t.calledBy(fsm.Actor(latest.Principal))
+		}
 		t.urgent.Store(true)
 	}
+}
+
+// unreportedLateWrite reports whether a write in the usage log came after its version's replacement, and the cluster lacks it.
+func unreportedLateWrite(s *fsm.State, k *fsm.Key, told fsm.VersionUse, write usage.LastUse) bool {
+	n, at := fsm.Version(write.Of.Version), fsm.TimeOf(write.Time)
+	replaced := k.ReplacedAt(n)
+	if at.After(told.LastUsed) {
+		// The index decides for a slow clock. Unless it is a coming version, the next one has replaced this one by its last change.
+		next := k.VersionRecord(n + 1)
+		return at.After(replaced) || (!next.ActivatedAt.IsZero() && write.Index >= next.ChangedIndex)
+	}
+	// The cluster has heard of this use, or of a later one on another node. The log cannot tell a late write from a call that a
+	// rotation overtook, so without the margin every restart would report a busy writer's last call.
+	return at.After(max(k.VersionRecord(n).WrittenAt, replaced.Add(dependence.LedgerSkew), s.Ledger().WritesSince()))
 }

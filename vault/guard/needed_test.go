@@ -2,221 +2,253 @@ package guard_test
 
 import (
 	"context"
-	"log/slog"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// rotated is a node whose key k has two active versions. Its tests run in virtual time.
-type rotated struct{ *counted }
-
-func newRotated(t *testing.T, level uint32, alg hsm.Algorithm, issues fsm.Issues) rotated {
-	n := newNodeAtLevel(t, level)
-	k := n.newKey("k", alg, "")
-	k.Issues = issues
-	n.apply(k)
-	n.rotate("k")
-	return rotated{n.counting(t)}
+// reporter is a node in virtual time, whose key k has one version at first.
+type reporter struct {
+	*counted
+	t *testing.T
 }
 
-func (r rotated) key() *fsm.Key { return r.machine.State().KeyRecord("k") }
+func withReporter(t *testing.T, name string, test func(reporter)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNode(t)
+			n.create("k", hsm.AES256GCM, "bob")
+			test(reporter{n.counting(t), t})
+		})
+	})
+}
 
-// call uses a version, and returns when it did.
-func (r rotated) call(op fsm.Action, v fsm.Version) fsm.Time {
+func (r reporter) key() *fsm.Key { return r.machine.State().KeyRecord("k") }
+
+func (r reporter) rotate() {
+	k := r.key()
+	next := fsm.Version(len(k.Versions) + 1)
+	binding := hsm.Binding{ClusterID: r.cluster, KeyID: string(k.ID), Version: uint32(next), Algorithm: hsm.AES256GCM}
+	w, err := r.token.Generate(r.t.Context(), binding, false)
+	want(r.t, err, nil)
+	material := fsm.Material{Generation: w.Binding.Generation, Blob: w.Blob, MAC: w.MAC}
+	r.apply(fsm.RotateKey{Name: "k", ID: k.ID, Version: next, Material: material})
+}
+
+// call has bob use version 1, a second later. The HSM answers with result.
+func (r reporter) call(op fsm.Action, result error) {
 	r.t.Helper()
-	req := guard.Request{Caller: r.admin, Op: op, Name: "k", Version: v}
-	_, err := r.guard.Use(r.t.Context(), req, func(context.Context, guard.Key, guard.Selected) error { return nil })
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return fsm.TimeOf(time.Now())
+	time.Sleep(time.Second)
+	_, err := r.guard.Use(r.t.Context(), guard.Request{Caller: r.bob, Op: op, Name: "k", Version: 1},
+		func(context.Context, guard.Key, guard.Selected) error {
+			if r.between != nil {
+				r.between()
+			}
+			return result
+		})
+	want(r.t, err, result)
 }
 
-// keeping returns a function that applies a report, and keeps what it says about its only version.
-func (r rotated) keeping(used *fsm.UsedVersion) func(context.Context, fsm.Command) error {
+// sweep returns what the next sweep reports about version 1.
+func (r reporter) sweep() (used fsm.UsedVersion) {
+	r.t.Helper()
+	time.Sleep(guard.SweepEvery)
+	want(r.t, r.guard.Sweep(r.t.Context(), time.Now(), r.into(&used)), nil)
+	return used
+}
+
+// collect returns what the node reports about version 1 when it is asked.
+func (r reporter) collect() (used fsm.UsedVersion) {
+	r.t.Helper()
+	time.Sleep(time.Second)
+	want(r.t, r.guard.ReportUses(r.t.Context(), r.key(), r.into(&used)), nil)
+	return used
+}
+
+func (r reporter) into(used *fsm.UsedVersion) func(context.Context, fsm.Command) error {
 	return func(ctx context.Context, cmd fsm.Command) error {
-		if record, is := cmd.(fsm.RecordUse); is {
-			*used = record.Versions[0]
+		if report, is := cmd.(fsm.RecordUse); is {
+			*used = report.Versions[0]
 		}
 		return r.say(ctx, cmd)
 	}
 }
 
-// reports sweeps after a pause, and checks the times of the use and of the write that the node reports. Zero means none.
-func (r rotated) reports(after time.Duration, at, wroteAt fsm.Time) {
-	r.t.Helper()
-	time.Sleep(after)
-	var used fsm.UsedVersion
-	err := r.guard.Sweep(r.t.Context(), time.Now(), r.keeping(&used))
-	if err != nil || used.At != at || used.WroteAt != wroteAt {
-		r.t.Errorf("the node reports %+v, want a use at %d and a write at %d: %v", used, at, wroteAt, err)
-	}
-}
-
-// restart replaces the guard with one that has only the usage log.
-func (r rotated) restart() {
-	r.t.Helper()
+// crash leaves the next process only the usage log.
+func (r reporter) crash() reporter {
 	r.stopUses()
-	l, err := usage.Open(usage.Config{
-		Dir: r.uses, Key: datakey.New([datakey.Size]byte{}), Node: "n1", Boot: "next", Now: time.Now,
-		Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.t.Cleanup(func() {
-		if err := l.Close(); err != nil {
-			r.t.Error(err)
-		}
-	})
-	cfg := *r.guard.Config()
-	cfg.Uses = l
-	r.guard = guard.New(cfg)
+	r.recordingIn(r.uses)
+	return reporter{r.counting(r.t), r.t}
 }
 
-func TestWhichUsesAreReportedAsLateWrites(t *testing.T) {
-	for name, c := range map[string]struct {
-		level   uint32
-		issues  fsm.Issues
-		op      fsm.Action
-		version fsm.Version
-		write   bool
-	}{
-		"a write with an old version":      {fsm.FeatureLevel, "", fsm.OpMAC, 1, true},
-		"a write with the primary version": {fsm.FeatureLevel, "", fsm.OpMAC, 2, false},
-		"a read":                           {fsm.FeatureLevel, "", fsm.OpVerifyMAC, 1, false},
-		"a signature of a CA":              {fsm.FeatureLevel, fsm.IssuesX509, fsm.OpIssueCA, 1, false},
-		"a level without the field":        {4, "", fsm.OpMAC, 1, false},
+// readElsewhere is another node's report of a read.
+func (r reporter) readElsewhere() {
+	time.Sleep(time.Second)
+	read := fsm.UsedVersion{Key: r.key().ID, Version: 1, At: fsm.TimeOf(time.Now())}
+	want(r.t, r.say(r.t.Context(), fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{read}}), nil)
+}
+
+func (r reporter) skips(wanted bool) {
+	r.t.Helper()
+	at := r.machine.State().Schedule().UnmovedWrite(r.key(), r.key().VersionRecord(1))
+	if at.IsZero() == wanted {
+		r.t.Errorf("a range skips the version: %t, want %t", !wanted, wanted)
+	}
+}
+
+func TestALateWriteIsReported(t *testing.T) {
+	withReporter(t, "until a rewrap, and again after it", func(r reporter) {
+		r.rotate()
+		r.call(fsm.OpEncrypt, nil)
+		if used := r.sweep(); used.By != r.bob.ID {
+			r.t.Errorf("the report does not name the caller: %+v", used)
+		}
+		r.skips(true)
+		r.call(fsm.OpRewrap, nil)
+		r.collect()
+		r.skips(false)
+		r.call(fsm.OpEncrypt, nil)
+		r.sweep()
+		r.skips(true)
+	})
+	withReporter(t, "when the version is primary again", func(r reporter) {
+		r.rotate()
+		r.apply(fsm.UpdateKey{Name: "k", Revision: r.key().Revision, Primary: 1})
+		r.call(fsm.OpEncrypt, nil)
+		r.sweep()
+		r.skips(true)
+	})
+	withReporter(t, "with a slow clock", func(r reporter) {
+		r.skew.Store(int64(-time.Minute))
+		r.rotate()
+		r.call(fsm.OpEncrypt, nil)
+		r.sweep()
+		r.skips(true)
+	})
+	withReporter(t, "unless a rotation overtook the call", func(r reporter) {
+		r.between = r.rotate
+		r.call(fsm.OpEncrypt, nil)
+		if used := r.sweep(); used.At.IsZero() || !used.WroteAt.IsZero() {
+			r.t.Errorf("reported: %+v", used)
+		}
+	})
+}
+
+func TestARewrapIsNotDropped(t *testing.T) {
+	for name, meanwhile := range map[string]func(reporter){
+		"when a report fails": func(r reporter) {
+			lost := errors.New("no quorum")
+			want(r.t, r.guard.ReportUses(r.t.Context(), r.key(), func(context.Context, fsm.Command) error { return lost }), lost)
+		},
+		"when the cluster knows of a later use": func(r reporter) {
+			r.readElsewhere()
+			r.sweep()
+		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				alg := hsm.HMACSHA256
-				if c.issues != "" {
-					alg = hsm.ECDSAP256
-				}
-				r := newRotated(t, c.level, alg, c.issues)
-				at := r.call(c.op, c.version)
-				r.reports(time.Second, at, timeIf(c.write, at))
-			})
+		withReporter(t, name, func(r reporter) {
+			r.rotate()
+			r.call(fsm.OpEncrypt, nil)
+			r.sweep()
+			r.call(fsm.OpRewrap, nil)
+			meanwhile(r)
+			r.skips(true)
+			if used := r.collect(); used.By != r.bob.ID {
+				r.t.Errorf("the report does not name the caller: %+v", used)
+			}
+			r.skips(false)
 		})
 	}
 }
 
-func timeIf(applies bool, at fsm.Time) fsm.Time {
-	if applies {
-		return at
+func TestARestartTakesTheOperationFromTheUsageLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		before func(reporter)
+		skips  bool
+	}{
+		"a read":           {func(r reporter) { r.call(fsm.OpDecrypt, nil) }, false},
+		"a rewrap":         {func(r reporter) { r.call(fsm.OpRewrap, nil) }, false},
+		"a write":          {func(r reporter) { r.call(fsm.OpEncrypt, nil) }, true},
+		"a write and read": {func(r reporter) { r.call(fsm.OpEncrypt, nil); r.call(fsm.OpDecrypt, nil) }, true},
+		"a write that a rewrap has followed": {func(r reporter) {
+			r.call(fsm.OpEncrypt, nil)
+			r.sweep()
+			r.call(fsm.OpRewrap, nil)
+		}, false},
+		"a write before another node's read": {func(r reporter) {
+			time.Sleep(2 * time.Minute)
+			r.call(fsm.OpEncrypt, nil)
+			r.readElsewhere()
+		}, true},
+		"a write with a slow clock": {func(r reporter) {
+			r.skew.Store(int64(-time.Minute))
+			r.call(fsm.OpEncrypt, nil)
+		}, true},
+	} {
+		withReporter(t, name, func(r reporter) {
+			r.call(fsm.OpEncrypt, nil) // as the primary version
+			r.rotate()
+			c.before(r)
+			r = r.crash()
+			r.sweep()
+			r.skips(c.skips)
+		})
 	}
-	return 0
-}
-
-func TestALateWriteIsReportedAtOnceAndThenOnceInAPeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
-		r.call(fsm.OpVerifyMAC, 1)
-		r.reports(time.Second, 0, 0)
-		at := r.call(fsm.OpMAC, 1)
-		r.reports(time.Second, at, at)
-		at = r.call(fsm.OpMAC, 1)
-		r.reports(time.Second, 0, 0)
-
-		// A later read, which the cluster knows of, says nothing about that write.
-		read := fsm.UsedVersion{Key: r.key().ID, Version: 1, At: fsm.TimeOf(time.Now())}
-		want(t, r.say(t.Context(), fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{read}}), nil)
-		r.reports(fsm.LastUseWithin, at, at)
+	withReporter(t, "a reported call that a rotation overtook", func(r reporter) {
+		r.between = func() {
+			r.rotate()
+			time.Sleep(time.Millisecond)
+		}
+		r.call(fsm.OpEncrypt, nil)
+		r.sweep()
+		r = r.crash()
+		r.sweep()
+		r.skips(false)
 	})
-}
-
-// The use has the time of the sign-off, as it may have on a node whose clock is slow.
-func TestTheNextSweepWithdrawsASignOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
+	withReporter(t, "the caller", func(r reporter) {
+		r.rotate()
 		r.apply(fsm.SignOff{Name: "k", Below: 2})
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1)+1, 0)
-		if v := r.key().VersionRecord(1); v.SignOff.WithdrawnFor != fsm.WithdrawnUsed {
-			t.Errorf("the sign-off is %+v", v.SignOff)
+		r.call(fsm.OpDecrypt, nil)
+		r = r.crash()
+		r.sweep()
+		if kept := r.key().VersionRecord(1).Kept; kept == nil || kept.Caller != r.bob.ID {
+			r.t.Errorf("kept: %+v", kept)
 		}
 	})
 }
 
-func TestWhichUsesOfAPublicKeyAreReported(t *testing.T) {
-	for name, c := range map[string]struct {
-		level                 uint32
-		op                    fsm.Action
-		signedOff, use, write bool
-	}{
-		"an encryption":                   {level: fsm.FeatureLevel, op: fsm.OpEncryptPublic, use: true, write: true},
-		"an encryption at level 4":        {level: 4, op: fsm.OpEncryptPublic},
-		"a verification":                  {level: fsm.FeatureLevel, op: fsm.OpVerify},
-		"a verification after a sign-off": {level: 5, op: fsm.OpVerify, signedOff: true, use: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newRotated(t, c.level, hsm.ECDSAP256, "") // the caller of CountPublic checks the algorithm
-				if c.signedOff {
-					r.apply(fsm.SignOff{Name: "k", Below: 2})
-				}
-				time.Sleep(time.Second)
-				at := fsm.TimeOf(time.Now())
-				r.guard.CountPublic(t.Context(), r.admin, c.op, guard.Selected{Key: r.key(), Version: r.key().VersionRecord(1)})
-				r.reports(time.Second, timeIf(c.use, at), timeIf(c.write, at))
-			})
-		})
-	}
-}
-
-func TestAnUnreportedUseBeforeARestartCountsAsAWrite(t *testing.T) {
-	for name, c := range map[string]struct {
-		level           uint32
-		version         fsm.Version
-		reported, write bool
-	}{
-		"an old version":            {level: fsm.FeatureLevel, version: 1, write: true},
-		"the primary version":       {level: fsm.FeatureLevel, version: 2},
-		"a use that was reported":   {level: fsm.FeatureLevel, version: 1, reported: true},
-		"a level without the field": {level: 4, version: 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newRotated(t, c.level, hsm.HMACSHA256, "")
-				at := r.call(fsm.OpVerifyMAC, c.version)
-				if c.reported {
-					r.reports(time.Second, at, 0)
-				}
-				r.restart()
-				r.reports(time.Second, timeIf(!c.reported, at), timeIf(c.write, at))
-			})
-		})
-	}
-}
-
-func TestADestructionHearsOfAUseBeforeARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		at := r.call(fsm.OpVerifyMAC, 1)
-		r.restart()
-		var used fsm.UsedVersion
-		if err := r.guard.ReportUses(t.Context(), r.key(), r.keeping(&used)); err != nil || used.WroteAt != at {
-			t.Errorf("the node reports %+v: %v", used, err)
+func TestARejectedInputIsNoUse(t *testing.T) {
+	withReporter(t, "before or after a restart", func(r reporter) {
+		r.rotate()
+		r.apply(fsm.SignOff{Name: "k", Below: 2})
+		r.call(fsm.OpDecrypt, hsm.ErrVerify)
+		if used := r.collect(); !used.At.IsZero() {
+			r.t.Errorf("reported: %+v", used)
+		}
+		r = r.crash()
+		if used := r.collect(); !used.At.IsZero() {
+			r.t.Errorf("reported after a restart: %+v", used)
 		}
 	})
 }
 
-// After a restore, the usage log can name keys that the state lacks.
-func TestAUseOfAnUnknownKeyIsNoWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		at := r.call(fsm.OpVerifyMAC, 1)
-		r.restart()
-		r.guard.Config().State = newNode(t).machine.State
-		r.reports(time.Second, at, 0)
+func TestAUseAfterASearchIsReportedAtOnce(t *testing.T) {
+	withReporter(t, "and keeps the version", func(r reporter) {
+		r.rotate()
+		r.call(fsm.OpDecrypt, nil)
+		r.sweep() // the next use would not be due for a long time
+		r.apply(fsm.SignOff{Name: "k", Below: 2})
+		search := fsm.UsedVersion{Key: r.key().ID, Version: 1, Searched: true}
+		want(r.t, r.say(r.t.Context(), fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{search}}), nil)
+		r.skew.Store(int64(-time.Minute))
+		r.call(fsm.OpDecrypt, nil)
+		r.sweep()
+		if kept := r.key().VersionRecord(1).Kept; kept == nil || kept.Cause != fsm.KeptUsed {
+			r.t.Errorf("kept: %+v", kept)
+		}
 	})
 }

@@ -49,7 +49,7 @@ func TestACallerWhoStopsWaitingTakesNoTurn(t *testing.T) {
 	}{
 		"reserving": {&a.busy, func() error { return g.fund(ctx, a, oneOperation) }},
 		"repaying":  {&g.ledger.repaying, func() error { return g.repay(ctx, (*loan).idled, nil) }},
-		"recording": {&g.ledger.recording, func() error { return g.recordUses(ctx, g.ledger.untold, nil) }},
+		"recording": {&g.ledger.recording, func() error { return g.recordUses(ctx, func() []fsm.UsedVersion { return nil }, nil) }},
 	} {
 		if err := c.call(); err != nil || !c.turn.try() {
 			t.Fatalf("%s with a free turn: %v", name, err)

@@ -53,8 +53,8 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 				continue
 			}
 		}
-		if t := v.accounts.tally; t != nil { // what was withheld is no use that anybody had something of
-			t.noteUse(v.state, req.Op, &v.sel, fsm.TimeOf(e.Time))
+		if t := v.accounts.tally; t != nil && e.Outcome == usage.Done { // a rejected input shows no need for the version
+			t.noteUse(v.state, req.Op, req.Caller.ID, first.sel.Key, &v.sel, fsm.TimeOf(e.Time))
 		}
 		g.leaves(ctx, req, v)
 		return v, nil
@@ -98,7 +98,7 @@ func (r *Request) outcome(used error) usage.Outcome {
 
 // CountPublic notes in the usage summary that a caller got a result from the public key of a version that Inspect has selected.
 func (g *Guard) CountPublic(ctx context.Context, caller policy.Principal, op fsm.Action, sel Selected) {
-	g.notePublic(op, sel)
+	g.notePublic(op, caller.ID, sel)
 	g.cfg.Uses.CountPublic(usage.Entry{
 		Time: g.cfg.Uses.Now(), KeyID: string(sel.Key.ID), Version: uint32(sel.Version.Version), Action: string(op),
 		Principal: string(caller.ID), Address: usage.CallOf(ctx).Address,

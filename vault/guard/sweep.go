@@ -41,7 +41,7 @@ func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Co
 func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Command) error) error {
 	// Usage limits come first. With very many keys in use the time runs out, and a block that is not returned counts as spent.
 	limits := g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.id.version == 0 && a.block.Load() != nil }), report)
-	told := g.recordUses(ctx, g.ledger.untold, report)
+	told := g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untold(g.cfg.State()) }, report)
 	repaid := g.repay(ctx, func(*loan) bool { return true }, report) // first, because a loan can still become a block
 	return errors.Join(limits, told, repaid, g.giveBack(ctx, g.ledger.take(func(a *account) bool { return a.block.Load() != nil }), report))
 }
@@ -75,9 +75,9 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 	stale := fsm.TimeOf(now.Add(-recordEvery))
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
-		t.presumeWrite(s, id)
-		if t.urgent.Load() {
-			return t.tell(id), true
+		l.weighRecovered(s, id, t)
+		if t.urgent.Load() || t.followsRewrap(s, id) {
+			return t.tell(s, id), true
 		}
 		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.
 		at, count := t.last.Load(), t.count.Load()
@@ -85,19 +85,20 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 			v, _ := s.Ledger().Record(id.key).Version(id.version)
 			t.told = v.LastUsed
 		}
-		if at != 0 && fsm.Time(at) <= t.told && t.wrote.Load() == 0 {
+		if at != 0 && fsm.Time(at) <= t.told && !t.moved() {
 			t.last.CompareAndSwap(at, 0) // the cluster knows, or has heard of a later one
 		}
-		if t.last.Load() == 0 && t.count.Load() == 0 {
+		if !t.pending() {
 			if t.idle++; t.idle > forgetSweeps && t.loan.closeIfRepaid() {
 				t.dead.Store(true)
 				delete(l.tallies, id)
+				delete(l.recovered, id)
 			}
 			return fsm.UsedVersion{}, false
 		}
 		t.idle = 0
 		if t.told <= stale || (count > 0 && count > rotateUses(s, id.key)/recordShare) {
-			return t.tell(id), true
+			return t.tell(s, id), true
 		}
 		return fsm.UsedVersion{}, false
 	})
@@ -113,19 +114,24 @@ func rotateUses(s *fsm.State, id fsm.KeyID) uint64 {
 	return 0
 }
 
-// tell takes what there is to report.
-func (t *tally) tell(id accountID) fsm.UsedVersion {
+// tell takes what there is to report. It leaves out what the feature level lacks, because a refused report is tried for ever.
+func (t *tally) tell(s *fsm.State, id accountID) fsm.UsedVersion {
 	t.urgent.Store(false)
-	return fsm.UsedVersion{
+	used := fsm.UsedVersion{
 		Key: id.key, Version: id.version, At: fsm.Time(t.last.Swap(0)), Operations: t.count.Swap(0), WroteAt: fsm.Time(t.wrote.Swap(0)),
 	}
+	if rewrapped := t.rewrapped.Swap(0); s.FeatureLevel() >= fsm.KeptLevel {
+		used.RewrappedAt = fsm.Time(rewrapped)
+		used.By = t.caller()
+	}
+	return used
 }
 
 // untold are the versions with uses that nobody has been told of.
-func (l *ledger) untold() []fsm.UsedVersion {
+func (l *ledger) untold(s *fsm.State) []fsm.UsedVersion {
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
-		if t.last.Load() != 0 || t.count.Load() > 0 {
-			return t.tell(id), true
+		if l.weighRecovered(s, id, t); t.pending() {
+			return t.tell(s, id), true
 		}
 		return fsm.UsedVersion{}, false
 	})
@@ -137,14 +143,18 @@ func (l *ledger) untoldOf(s *fsm.State, k *fsm.Key) (all []fsm.UsedVersion) {
 	defer l.mu.Unlock()
 	for i := range k.Versions {
 		id := accountID{k.ID, k.Versions[i].Version}
-		if t := l.tallies[id]; t != nil && t.last.Load() != 0 {
-			t.presumeWrite(s, id)
-			all = append(all, t.tell(id))
+		t := l.tallies[id]
+		if t == nil {
+			continue
+		}
+		if l.weighRecovered(s, id, t); t.pending() {
+			all = append(all, t.tell(s, id))
 		}
 	}
 	return all
 }
 
+// mark puts back what could not be reported. The tally still has its caller.
 func (l *ledger) mark(versions []fsm.UsedVersion) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,6 +163,7 @@ func (l *ledger) mark(versions []fsm.UsedVersion) {
 			t.count.Add(v.Operations)
 			t.note(int64(v.At))
 			advance(&t.wrote, int64(v.WroteAt))
+			advance(&t.rewrapped, int64(v.RewrappedAt))
 			t.urgent.Store(true)
 		}
 	}

@@ -111,8 +111,8 @@ type Log struct {
 	stopped chan struct{}
 	failed  error // why stopped is closed
 
-	before map[Version]lastUse // of earlier processes
-	whole  bool                // the process before ended in good order
+	before map[operation]latestUses // of earlier processes
+	whole  bool                     // the process before ended in good order
 
 	refusals [Connections + 1]*refusals
 	room     room

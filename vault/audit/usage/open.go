@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
@@ -29,7 +28,10 @@ func Open(cfg Config) (*Log, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("usage log: %w", err)
 	}
-	l := &Log{cfg: cfg, kick: make(chan struct{}, 1), stopped: make(chan struct{}), spare: make([]byte, 0, bufferBytes), before: map[Version]lastUse{}, refusals: newRefusals()}
+	l := &Log{
+		cfg: cfg, kick: make(chan struct{}, 1), stopped: make(chan struct{}), spare: make([]byte, 0, bufferBytes),
+		before: map[operation]latestUses{}, refusals: newRefusals(),
+	}
 	l.room.rotate = make(chan chan struct{})
 	cut, err := l.resume()
 	if err != nil {
@@ -119,34 +121,6 @@ func (l *Log) resume() (cut uint64, err error) {
 type Version struct {
 	KeyID   string
 	Version uint32
-}
-
-// lastUse is the latest one of a version.
-type lastUse struct {
-	at       time.Time
-	sequence uint64
-}
-
-func (l *Log) remember(e Entry) error {
-	l.whole = e.Kind == KindStop
-	id := Version{e.KeyID, e.Version}
-	switch {
-	case e.Kind != KindUse || e.Outcome == Refused:
-	case e.Outcome != Withheld:
-		l.before[id] = lastUse{e.Time, e.Sequence}
-	case l.before[id].sequence == e.Of: // nobody had anything of it
-		delete(l.before, id)
-	}
-	return nil
-}
-
-// Before yields when versions were last used, as the last two files had it at Open: a process that was killed may have told nobody.
-func (l *Log) Before(yield func(Version, time.Time) bool) {
-	for id, use := range l.before {
-		if !yield(id, use.at) {
-			return
-		}
-	}
 }
 
 // openEnd opens the last file for appending, without what is torn.

@@ -2,8 +2,8 @@ package usage_test
 
 import (
 	"log/slog"
-	"maps"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -90,13 +90,13 @@ func TestLastUsesOutliveARotation(t *testing.T) {
 	l.stop()
 	l = open(t, cfg)
 	defer l.stop()
-	if last := maps.Collect(l.Before); len(last) != 3 {
+	if last := slices.Collect(l.Before); len(last) != 3 {
 		t.Errorf("last uses: %v", last)
 	}
 }
 
 func TestOnlyAResultIsALastUseAfterARestart(t *testing.T) {
-	counts := map[usage.Outcome]bool{usage.Done: true, usage.NotVerified: true, usage.Withheld: false, usage.Refused: false}
+	counts := map[usage.Outcome]bool{usage.Done: true, usage.NotVerified: false, usage.Withheld: false, usage.Refused: false}
 	cfg := roomy(t)
 	l := open(t, cfg)
 	for outcome := range counts {
@@ -108,10 +108,30 @@ func TestOnlyAResultIsALastUseAfterARestart(t *testing.T) {
 	l.stop()
 	l = open(t, cfg)
 	defer l.stop()
-	last := maps.Collect(l.Before)
+	last := slices.Collect(l.Before)
 	for outcome, want := range counts {
-		if _, got := last[usage.Version{KeyID: outcome.String(), Version: 1}]; got != want {
+		if got := slices.ContainsFunc(last, func(u usage.LastUse) bool { return u.Of.KeyID == outcome.String() }); got != want {
 			t.Errorf("%s counts as a use: %t, want %t", outcome, got, want)
 		}
+	}
+}
+
+func TestAWithheldResultDoesNotHideTheUseBeforeIt(t *testing.T) {
+	cfg := roomy(t)
+	l := open(t, cfg)
+	add := func(who string, outcome usage.Outcome, of uint64) uint64 {
+		e := usage.Entry{Time: time.Now(), KeyID: "k", Version: 1, Action: "key.encrypt", Principal: who, Outcome: outcome, Of: of}
+		if _, err := l.Append(t.Context(), &e); err != nil {
+			t.Fatal(err)
+		}
+		return e.Sequence
+	}
+	add("served", usage.Done, 0)
+	add("revoked", usage.Withheld, add("revoked", usage.Done, 0))
+	l.stop()
+	l = open(t, cfg)
+	defer l.stop()
+	if last := slices.Collect(l.Before); len(last) != 1 || last[0].Principal != "served" || last[0].Action != "key.encrypt" {
+		t.Errorf("last uses: %v", last)
 	}
 }
