@@ -49,10 +49,29 @@ func (m *Monitor) noteAsked(s *fsm.State, c Call) {
 			Time: m.uses.Now(), KeyID: string(k.ID), Version: uint32(v.Version), Action: string(dependence.Asked),
 			Principal: string(c.Caller.ID), Address: c.Address,
 		})
-		if isNews(s, k, v, fsm.TimeOf(now)) {
-			m.queueAsked(fsm.UsedVersion{Key: k.ID, Version: v.Version, Asked: true})
+		if !c.verifies() && isNews(s, k, v, fsm.TimeOf(now)) {
+			m.queueAsked(c.attempt(s, k, v))
 		}
 	}
+}
+
+// verifies reports whether the call needs only a public key to verify with. Anyone can keep a copy of that, so the call shows no
+// need for the version.
+func (c Call) verifies() bool { return c.Action == fsm.OpVerify }
+
+// attempt is the report of the call, in the fields that the feature level has.
+func (c Call) attempt(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) fsm.UsedVersion {
+	used := fsm.UsedVersion{Key: k.ID, Version: v.Version}
+	switch {
+	case s.FeatureLevel() < fsm.KeptLevel:
+		used.Asked = true
+	case c.Searched:
+		used.Searched = true
+	default:
+		used.Asked = true
+		used.By = c.Caller.ID
+	}
+	return used
 }
 
 // stopped reports whether a version that may have data is suspended, held or has ended.
@@ -64,15 +83,17 @@ func stopped(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) bool {
 	return v.State > fsm.StateActive && v.State < fsm.StateDestroying
 }
 
-// isNews reports whether the ledger must hear of an attempt. One that holds no destruction and withdraws no sign-off is
-// reported as rarely as uses are.
+// isNews reports whether the ledger must hear of an attempt. One that holds no destruction, withdraws no sign-off and keeps no
+// version is reported as rarely as uses are.
 func isNews(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) bool {
 	protected := v.State == fsm.StateDestroyScheduled && s.Protects(k, v)
 	if !protected && s.FeatureLevel() < fsm.FinishedLevel {
 		return false
 	}
+	doubted := v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.WithdrawnSearched
+	keeps := s.FeatureLevel() >= fsm.KeptLevel && (doubted || v.DestroysConditionally()) && s.Schedule().Kept(k, v) == nil
 	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
-	return v.SignedOff() || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(fsm.LastUseWithin))
+	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(fsm.LastUseWithin))
 }
 
 // ReportAsked returns nil when every attempt so far that the ledger must hear of is committed.
@@ -84,7 +105,7 @@ func (m *Monitor) ReportAsked(ctx context.Context) error {
 		return ctx.Err()
 	}
 	m.mu.Lock()
-	all := slices.Collect(maps.Keys(m.asked))
+	all := slices.Collect(maps.Values(m.asked))
 	clear(m.asked) // an attempt from now on needs its own report, because this one may already be applied
 	m.mu.Unlock()
 	for len(all) > 0 {
@@ -98,11 +119,23 @@ func (m *Monitor) ReportAsked(ctx context.Context) error {
 	return nil
 }
 
+// versionID names a version of a key.
+type versionID struct {
+	key     fsm.KeyID
+	version fsm.Version
+}
+
+// queueAsked joins attempts with those that wait. Any caller who asked will do as the evidence, so it keeps the one that it has.
 func (m *Monitor) queueAsked(versions ...fsm.UsedVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, v := range versions {
-		m.asked[v] = true
+		id := versionID{v.Key, v.Version}
+		waiting := m.asked[id]
+		v.Asked = v.Asked || waiting.Asked
+		v.Searched = v.Searched || waiting.Searched
+		v.By = cmp.Or(waiting.By, v.By)
+		m.asked[id] = v
 	}
 	m.awaken()
 }

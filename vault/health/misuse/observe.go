@@ -96,7 +96,7 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 		}
 		switch v := k.VersionRecord(n); {
 		case v == nil:
-		case v.State == fsm.StateDestroyScheduled:
+		case v.State == fsm.StateDestroyScheduled && !c.verifies():
 			found(fsm.DestructionTried, n, "")
 		case !v.CompromisedAt.IsZero() || v.StolenTwin(s):
 			found(fsm.CompromisedTried, n, "")

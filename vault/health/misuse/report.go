@@ -38,7 +38,7 @@ type Monitor struct {
 	mu      sync.Mutex
 	pending map[fsm.MisuseKind]map[string]*fsm.Misuse // by slot
 	sending []fsm.Misuse                              // taken from pending, and neither applied nor put back yet
-	asked   map[fsm.UsedVersion]bool                  // see ReportAsked
+	asked   map[versionID]fsm.UsedVersion             // see ReportAsked
 }
 
 // New makes a monitor and starts nothing.
@@ -46,7 +46,7 @@ func New(plane *control.Plane, uses *usage.Log) *Monitor {
 	m := &Monitor{
 		plane: plane, uses: uses, reporting: make(chan struct{}, 1),
 		news: rate.NewLimiter(rate.Every(newEvery), newBurst), repeat: rate.NewLimiter(rate.Every(repeatEvery), repeatBurst),
-		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{}, asked: map[fsm.UsedVersion]bool{},
+		wake: make(chan struct{}, 1), pending: map[fsm.MisuseKind]map[string]*fsm.Misuse{}, asked: map[versionID]fsm.UsedVersion{},
 	}
 	for _, kind := range fsm.MisuseKinds() {
 		m.pending[kind] = map[string]*fsm.Misuse{}
