@@ -23,7 +23,8 @@ func TestEveryCipherIsBounded(t *testing.T) {
 func TestFSMKnowsWhichAlgorithmsProcess(t *testing.T) {
 	for _, a := range hsm.Algorithms() {
 		ops, k := keyops.OfAlgorithm(string(a)), fsm.Key{Algorithm: string(a)}
-		if want := ops.Has(fsm.OpDecrypt) || ops.Has(fsm.OpVerifyMAC) || ops.Has(fsm.OpDecapsulate); k.Processes() != want {
+		want := ops.Has(fsm.OpDecrypt) || ops.Has(fsm.OpVerifyMAC) || ops.Has(fsm.OpDecapsulate) || ops.Has(fsm.OpDerive)
+		if k.Processes() != want {
 			t.Errorf("%s: Processes is %t", a, !want)
 		}
 	}

@@ -56,7 +56,7 @@ func TestAgreement(t *testing.T) {
 			w.must(err)
 			want, err := peer.ECDH(ours)
 			w.must(err)
-			got, err := p.Crypto.Agree(t.Context(), w.Admin, name, version, spki)
+			got, err := p.Crypto.Agree(t.Context(), w.Admin, name, version, spki, "")
 			if err != nil || !bytes.Equal(got.Bytes, want) || version != 0 && got.Version != version || got.Algo != alg {
 				t.Errorf("%s version %d on %s: %x of version %d, %v; the peer has %x", alg, version, p.ID, got.Bytes, got.Version, err, want)
 			}
@@ -66,18 +66,18 @@ func TestAgreement(t *testing.T) {
 			"nothing": nil, "garbage": []byte("no key"), "the key's own half": own, "too much": make([]byte, 1<<16),
 			"a key of another curve": other(t, alg), "a point of small order": lowOrder(t, alg),
 		} {
-			if out, err := first.Crypto.Agree(t.Context(), w.Admin, name, 0, bad); !errors.Is(err, control.ErrInvalid) && !errors.Is(err, hsm.ErrInput) || out.Bytes != nil {
+			if out, err := first.Crypto.Agree(t.Context(), w.Admin, name, 0, bad, ""); !errors.Is(err, control.ErrInvalid) && !errors.Is(err, hsm.ErrInput) || out.Bytes != nil {
 				t.Errorf("%s: agreed with %s: %x, %v", alg, what, out.Bytes, err)
 			}
 		}
 	}
 	stranger := w.Admin
 	stranger.ID = "spiffe://c/user/nobody"
-	if _, err := first.Crypto.Agree(t.Context(), stranger, "ecdh-p256", 0, nil); !errors.Is(err, policy.ErrUnauthenticated) {
+	if _, err := first.Crypto.Agree(t.Context(), stranger, "ecdh-p256", 0, nil, ""); !errors.Is(err, policy.ErrUnauthenticated) {
 		t.Errorf("a stranger agrees: %v", err)
 	}
 	w.change("ecdh-p256", fsm.ActionSuspend)
-	if _, err := nodes[2].Crypto.Agree(t.Context(), w.Admin, "ecdh-p256", 0, other(t, hsm.ECDHX25519)); !errors.Is(err, guard.ErrKeyState) {
+	if _, err := nodes[2].Crypto.Agree(t.Context(), w.Admin, "ecdh-p256", 0, other(t, hsm.ECDHX25519), ""); !errors.Is(err, guard.ErrKeyState) {
 		t.Errorf("a suspended key agrees: %v", err)
 	}
 }
@@ -250,7 +250,7 @@ func TestWhatOnlyTheHolderDoesIsWatched(t *testing.T) {
 	peer := other(t, hsm.ECDHP256)
 	for name, use := range map[fsm.KeyName]func(context.Context, *vaulttest.Node) (vault.Output, error){
 		"dh": func(ctx context.Context, p *vaulttest.Node) (vault.Output, error) {
-			return p.Crypto.Agree(ctx, w.Admin, "dh", 0, peer)
+			return p.Crypto.Agree(ctx, w.Admin, "dh", 0, peer, "")
 		},
 		"kem": func(ctx context.Context, p *vaulttest.Node) (vault.Output, error) {
 			return p.Crypto.Decapsulate(ctx, w.Admin, "kem", 1, e.Bytes, "")

@@ -117,12 +117,18 @@ const maxPeerKey = 4096
 // Agree computes the shared secret with a peer's public key, DER SubjectPublicKeyInfo on the key's own curve: Z of SP 800-56A
 // §5.7.1.2, raw, because which key derivation follows is the protocol's (as KMIP's and the cloud services' calls of that name do).
 // Refused are points off the curve, of small order and with an all-zero result (RFC 7748 §6.1), and the key's own public half.
-func (cr *Crypto) Agree(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, peer []byte) (Output, error) {
+// Reason is for an exception, as with a decryption.
+func (cr *Crypto) Agree(
+	ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, peer []byte, reason string,
+) (Output, error) {
 	if len(peer) > maxPeerKey {
 		return Output{}, fmt.Errorf("%w: the peer's public key has %d bytes; the limit is %d", control.ErrInvalid, len(peer), maxPeerKey)
 	}
 	var out Output
-	s, err := cr.guard.Use(ctx, guard.Request{Caller: c, Op: fsm.OpDerive, Name: name, Version: n, Bytes: uint64(len(peer)), Input: &guard.Input{Data: peer}},
+	req := guard.Request{
+		Caller: c, Op: fsm.OpDerive, Name: name, Version: n, Reason: reason, Bytes: uint64(len(peer)), Input: &guard.Input{Data: peer},
+	}
+	s, err := cr.guard.Use(ctx, req,
 		func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {
 			if _, err := hsm.ParsePublicKey(hsm.Algorithm(s.Key.Algorithm), peer); err != nil {
 				return fmt.Errorf("%w: the peer's public key: %w", control.ErrInvalid, err)

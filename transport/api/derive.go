@@ -11,7 +11,7 @@ import (
 // Agree implements vaultpb.CryptoServer.
 func (s cryptoServer) Agree(ctx context.Context, r *vaultpb.AgreeRequest) (*vaultpb.AgreeReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.AgreeReply, error) {
-		o, err := s.vault.Crypto.Agree(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetPeer())
+		o, err := s.vault.Crypto.Agree(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetPeer(), r.GetReason())
 		return &vaultpb.AgreeReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Secret: o.Bytes, Node: s.node, Index: o.Index,
 		}, err
