@@ -446,6 +446,13 @@ groups:
           summary: "host-certificate-ending: Amazon's KMS and other HTTPS clients will refuse the node."
           description: "Run conclave help aws-xks."
 
+      - alert: ConclaveVersionsEndingInUse
+        expr: max by (job) (conclave_alert{name="versions-ending-in-use"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "versions-ending-in-use: a caller still names such a version to sign, encrypt or compute MACs, and will be refused."
+          description: "Run conclave key dependants --ending-within 30d."
+
       - alert: ConclaveDecryptionEnding
         expr: max by (job) (conclave_alert{name="decryption-ending"}) == 1
         labels: {severity: warning}
@@ -485,7 +492,7 @@ groups:
         expr: max by (job) (conclave_alert{name="steps-stuck"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "steps-stuck: versions are not switched or destroyed as planned; a destruction waits for every node, and after a restore for an officer."
+          summary: "steps-stuck: versions are not switched or destroyed as planned; a destruction waits for every node, and for an officer if it has no date."
           description: "Run conclave help stuck-steps."
 
       - alert: ConclaveRenewalsBlocked
@@ -520,8 +527,15 @@ groups:
         expr: max by (job) (conclave_alert{name="destruction-held"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "destruction-held: such a version stays unusable, and is not destroyed, until an officer cancels the destruction or overrides the protection."
+          summary: "destruction-held: such a version stays unusable, and is not destroyed, until an officer cancels the destruction or orders it again."
           description: "Run conclave key list --state destroy-scheduled."
+
+      - alert: ConclaveVersionsKept
+        expr: max by (job) (conclave_alert{name="versions-kept"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "versions-kept: a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run conclave key sign-off KEY --version N, and if it stays, run conclave key sign-off KEY --withdraw --version N."
+          description: "Run conclave help versions-kept."
 
       - alert: ConclaveRestrictionUnheard
         expr: max by (job) (conclave_alert{name="restriction-unheard"}) == 1

@@ -347,6 +347,8 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="master-missing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="keys-held"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="destruction-held"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="versions-kept"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="versions-ending-in-use"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restriction-unheard"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="roster-outdated"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="backup-never"}', values: 1+0x5}
@@ -397,6 +399,8 @@ tests:
           - {labels: '{alertname="ConclaveMasterMissing"}', value: 1}
           - {labels: '{alertname="ConclaveKeysHeld"}', value: 1}
           - {labels: '{alertname="ConclaveDestructionHeld"}', value: 1}
+          - {labels: '{alertname="ConclaveVersionsKept"}', value: 1}
+          - {labels: '{alertname="ConclaveVersionsEndingInUse"}', value: 1}
           - {labels: '{alertname="ConclaveRestrictionUnheard"}', value: 1}
           - {labels: '{alertname="ConclaveRosterOutdated"}', value: 1}
           - {labels: '{alertname="ConclaveBackupNever"}', value: 1}

@@ -1,6 +1,8 @@
 package alert
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -29,8 +31,8 @@ func overdue(f Facts, kinds ...fsm.DueKind) (all []calendar.Entry) {
 
 func rotationsOverdue(f Facts) []calendar.Entry { return overdue(f, fsm.DueRotate, fsm.DueUses) }
 
-// stepsStuck finds the overdue steps that have no alert of their own, and the destructions of finished versions from which a
-// restore has taken the date, unless their class will schedule them again.
+// stepsStuck finds the overdue steps that have no alert of their own, and the destructions of finished versions that have lost their
+// date and are not held, unless their class will schedule them again. A restore causes that, and so does a sign-off after a hold.
 func stepsStuck(f Facts) []calendar.Entry {
 	undated := func(k *fsm.Key, v *fsm.KeyVersion) bool {
 		return v.DestroyIfFinished && v.Held == nil && f.State.Schedule().AwaitsOfficer(k, v)
@@ -43,6 +45,31 @@ func destructionsHeld(f Facts) []calendar.Entry {
 		return nil
 	}
 	return destructions(f, func(_ *fsm.Key, v *fsm.KeyVersion) bool { return v.Held != nil })
+}
+
+// versionsKept has one entry for each version that awaits a person's decision. The latest come first, because only a few are named.
+func versionsKept(f Facts) (all []calendar.Entry) {
+	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistUndecided()}) {
+		for i := range k.Versions {
+			if kept := f.State.Schedule().Undecided(k, &k.Versions[i]); kept != nil {
+				all = append(all, calendar.Entry{
+					Kind: calendar.Condition, Name: string(k.Name), Version: k.Versions[i].Version, At: kept.At, Detail: call(kept),
+				})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b calendar.Entry) int { return cmp.Compare(b.At, a.At) })
+	return all
+}
+
+var calls = map[fsm.KeepCause]string{fsm.KeptRead: "read after its data lifetime", fsm.KeptUsed: "used", fsm.KeptAsked: "asked for"}
+
+func call(kept *fsm.Keep) string {
+	return calls[kept.Cause] + when(kept.Caller != "", " by %s", kept.Caller.Name())
+}
+
+func keptLabel(e calendar.Entry) string {
+	return fmt.Sprintf("%s version %d %s", e.Name, e.Version, e.Detail)
 }
 
 // destructions has one entry for each matching version that is scheduled for destruction.

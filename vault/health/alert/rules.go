@@ -115,6 +115,8 @@ type Rule struct {
 	find     finder
 	describe describer
 	hasNames bool
+	// label words an entry for those who are told the names of keys; nil: the key's name is enough.
+	label func(calendar.Entry) string
 }
 
 // Watched reports whether nodes raise the condition.
@@ -265,6 +267,9 @@ var Rules = []Rule{
 		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},
 	datedRule(calendar.KeysEnding, Warning, "no new version will replace them, so they will stop signing and encrypting", listLosses,
 		keysEnding),
+	datedRule(calendar.VersionsEndingInUse, Warning,
+		"a caller still names such a version to sign, encrypt or compute MACs, and will be refused", listLosses,
+		coming("superseded key version that is in use is", "superseded key versions that are in use are", "deactivated")),
 	datedRule(calendar.DecryptionEnding, Warning, "data that is not re-encrypted by then can be decrypted only by exception", listLosses,
 		coming("key version stops", "key versions stop", "decrypting or verifying MACs")),
 	datedRule(calendar.DecryptionEnded, Warning, "data that was not re-encrypted can be decrypted only by exception", "",
@@ -291,7 +296,7 @@ var Rules = []Rule{
 	{Name: "rotations-overdue", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute, Why: "keys are used for longer than is allowed; the cluster rotates only while it is unsealed", Next: "conclave status",
 		find: rotationsOverdue, describe: counted("rotation is", "rotations are", "overdue")},
 	{Name: "steps-stuck", Severity: Warning, Cluster: true, Needs: overseers, slow: true, hold: 5 * time.Minute,
-		Why:  "versions are not switched or destroyed as planned; a destruction waits for every node, and after a restore for an officer",
+		Why:  "versions are not switched or destroyed as planned; a destruction waits for every node, and for an officer if it has no date",
 		Next: "conclave help stuck-steps", find: stepsStuck,
 		describe: counted("scheduled step of a key is", "scheduled steps of keys are", "stuck")},
 	{Name: "drills-overdue", Severity: Warning, Cluster: true, Needs: custodial,
@@ -340,9 +345,14 @@ var Rules = []Rule{
 		Why: "they cannot be used until somebody releases them", Next: "conclave key release",
 		read: readHeld, what: held},
 	{Name: "destruction-held", Severity: Warning, Cluster: true, Needs: overseers,
-		Why:  "such a version stays unusable, and is not destroyed, until an officer cancels the destruction or overrides the protection",
+		Why:  "such a version stays unusable, and is not destroyed, until an officer cancels the destruction or orders it again",
 		Next: "conclave key list --state destroy-scheduled",
-		slow: true, find: destructionsHeld, describe: counted("destruction is", "destructions are", "held because the version is in use")},
+		slow: true, find: destructionsHeld, describe: counted("destruction is", "destructions are", "held because the version may be needed")},
+	{Name: "versions-kept", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
+		Why: "a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run " +
+			"conclave key sign-off KEY --version N, and if it stays, run conclave key sign-off KEY --withdraw --version N",
+		Next: "conclave help versions-kept", find: versionsKept, label: keptLabel,
+		describe: counted("key version is", "key versions are", "kept because of a call, until a person decides")},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
 		what: func(f Facts) string {

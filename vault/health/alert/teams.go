@@ -90,6 +90,9 @@ func (r Rule) keyNames(entries []calendar.Entry) string {
 	var names []string
 	for _, e := range entries[:min(len(entries), maxTeamEntries)] {
 		key := string(e.Key())
+		if r.label != nil {
+			key = r.label(e)
+		}
 		if key == "" || slices.Contains(names, key) {
 			continue
 		}

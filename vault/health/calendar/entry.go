@@ -68,6 +68,7 @@ const (
 	KeysEnding            = "keys-ending"
 	KeysLapsed            = "keys-lapsed"
 	VersionsEnding        = "versions-ending"
+	VersionsEndingInUse   = "versions-ending-in-use"
 	VersionsEnded         = "versions-ended"
 	DecryptionEnding      = "decryption-ending"
 	DecryptionEnded       = "decryption-ended"

@@ -6,13 +6,14 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 const (
 	// LossShown is how long an alert reports a loss that has happened.
 	LossShown = 7 * day
-	// callersWithin is how long a refused caller keeps a warning raised. It spans the pause of a weekly job.
+	// callersWithin is how long a caller keeps a warning raised. It spans the pause of a weekly job.
 	callersWithin = 8 * day
 )
 
@@ -61,6 +62,10 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 	case endsKey:
 		e.LastUse = c.lastUse(k)
 		e.remedy = keyRemedy(k, l)
+	case l.Kind == fsm.DueDeactivate && !l.Done && c.stillWritten(k, v, use):
+		e.Detail = "replaced, but still named by a caller"
+		e.remedy = moveCallers
+		return e.announcedIf(l.Within(c.Now, Month), VersionsEndingInUse)
 	case (l.Kind == fsm.DueDestroy && v.DestroyIfFinished) || schedule.FinishedBy(k, v, l.At):
 		e.Renews = true
 		e.Detail = "finished by then"
@@ -81,6 +86,15 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 		e.Alert = alertBefore(l, inUse)
 	}
 	return e
+}
+
+// stillWritten reports whether a caller has lately used a replaced version for something that its deactivation ends.
+func (c Calendar) stillWritten(k *fsm.Key, v *fsm.KeyVersion, use fsm.VersionUse) bool {
+	if keyops.OfAlgorithm(k.Algorithm).Has(fsm.OpDerive) && !c.State.Originates(fsm.OpDerive) {
+		return false
+	}
+	called := !v.WrittenAt.After(use.LastUsed) // a change of the primary version sets WrittenAt too
+	return v.Version != k.Primary && !v.SignedOff() && called && v.WrittenAt.After(c.Now.Add(-callersWithin))
 }
 
 func alertBefore(l fsm.Loss, inUse bool) string {

@@ -75,6 +75,33 @@ func TestOnlyAVersionThatMayBeNeededIsAnnounced(t *testing.T) {
 	}
 }
 
+func TestAVersionThatIsStillWrittenWithGetsAWarning(t *testing.T) {
+	for name, c := range map[string]struct {
+		lifetime time.Duration
+		idle     string
+	}{
+		"ordinary":         {0, "versions-ending"},
+		"finished in time": {aDay, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := withShortKey(t, func(class *fsm.Class, key *vault.NewKey) {
+				class.RecipientPeriod = 0
+				class.DataLifetime = c.lifetime
+				key.Algorithm = hsm.HMACSHA256
+			})
+			k.use()
+			if _, _, err := k.Node("n1").Keys.Rotate(t.Context(), k.Admin, vaulttest.Request(), "k", time.Time{}, false); err != nil {
+				t.Fatal(err)
+			}
+			k.announced(0, c.idle)
+			now := fsm.TimeOf(time.Now())
+			k.Propose(fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{{Key: k.id, Version: 1, At: now, WroteAt: now}}})
+			k.announced(0, "versions-ending-in-use")
+			k.announced(9*aDay, c.idle)
+		})
+	}
+}
+
 func TestTheLimitOfVersionsIsListedLongBefore(t *testing.T) {
 	k := withShortKey(t, func(c *fsm.Class, _ *vault.NewKey) { c.RotateEvery = aDay })
 	state := k.Node("n1").Replica.State()

@@ -15,6 +15,7 @@ const (
 	usual remedy = iota
 	rotate
 	moveDate
+	moveCallers
 	replace
 	reappoint
 	revoke
@@ -77,6 +78,8 @@ func (e Entry) lossCommand() string {
 		return suggest.Command("conclave key rotate %s", e.Name)
 	case e.remedy == moveDate:
 		return suggest.Command("conclave key update %s --version %d --deactivate-at TIME", e.Name, e.Version)
+	case e.remedy == moveCallers:
+		return suggest.Command("conclave key dependants %s --version %d", e.Name, e.Version)
 	case e.remedy == replace:
 		return "conclave help key-stopped"
 	case e.Kind == Destruction && !e.Past && !e.Renews:

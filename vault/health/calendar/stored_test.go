@@ -33,7 +33,8 @@ var exemptDates = map[string]string{
 		Misuse.Last Misuse.First Misuse.Raised Misuse.Acknowledged Object.DestroyedAt Object.ChangedAt Object.InitialAt Passkey.At
 		Renewal.GivenAt Restart.At SecurityKey.At SignOffRecord.At SignOffRecord.WithdrawnAt signing.At VersionUse.LastUsed
 		VersionUse.LastAsked Use.LimitSet Use.Released useLapse.Done useLedger.Since useLedger.WritesSince useLedger.PeriodsSince
-		Wallet.ReleasedAt refusedRequest.At withdrawal.Confirmed ClientMachine.First ClientMachine.Last KeptTime.Time`,
+		Wallet.ReleasedAt refusedRequest.At withdrawal.Confirmed ClientMachine.First ClientMachine.Last KeptTime.Time
+		Keep.At KeyVersion.NamedAt VersionUse.LateWrite VersionUse.LastRewrap`,
 	"something begins then": `Dates.ActivateAt Object.ActivateAt KeyVersion.NotBefore Dates.PutOff Factor.LockedUntil
 		Spending.Window Use.Window`,
 	"it ends a procedure that a person has just begun": `JoinToken.ExpiresAt Ceremony.ExpiresAt BeginEpoch.Expires FactorShown.Until
