@@ -69,11 +69,10 @@ func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (eviden
 	if !old || !k.hasLifetime(class, v) || v.State >= StateDestroying || !at.After(v.NamedAt) {
 		return Keep{}, false
 	}
-	written := k.lastWrite(v)
-	for _, gap := range []Time{s.state.ledger.WritesSince, s.state.cluster.Unaccounted} {
-		if !gap.After(at) { // the data may come from a write that was never recorded
-			written = max(written, gap)
-		}
+	// The data may come from a write that was never recorded. Before WritesSince, the use itself may have been one.
+	written := max(k.lastWrite(v), s.state.ledger.WritesSince)
+	if lost := s.state.cluster.Unaccounted; !lost.After(at) {
+		written = max(written, lost)
 	}
 	evidence = Keep{Cause: KeptRead, At: at, Age: at.Sub(written)}
 	return evidence, evidence.Age > class.DataLifetime
