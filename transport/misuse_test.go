@@ -28,8 +28,12 @@ type watched struct {
 }
 
 func newWatched(t *testing.T, nodes ...fsm.NodeID) watched {
+	return watchedAtLevel(t, fsm.FeatureLevel, nodes...)
+}
+
+func watchedAtLevel(t *testing.T, level uint32, nodes ...fsm.NodeID) watched {
 	t.Parallel()
-	c := transporttest.Start(t, nodes...)
+	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, level, nodes...))
 	return watched{t, c, c.Client(nil), clientAs(c, fsm.RoleAuditor, "audra")}
 }
 

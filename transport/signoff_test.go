@@ -20,7 +20,11 @@ type stored struct {
 }
 
 func newStored(t *testing.T, algorithm string) stored {
-	s := stored{watched: newWatched(t, "n1")}
+	return storedAtLevel(t, fsm.FeatureLevel, algorithm)
+}
+
+func storedAtLevel(t *testing.T, level uint32, algorithm string) stored {
+	s := stored{watched: watchedAtLevel(t, level, "n1")}
 	s.app = clientAs(s.c, fsm.RoleUser, "app")
 	s.key("k", algorithm, "app")
 	sealed, err := s.app.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("data")})
@@ -45,14 +49,21 @@ func (s stored) ifFinished(action vaultpb.KeyAction) error {
 	return err
 }
 
-func (s stored) first() *vaultpb.VersionDependants {
-	reply, err := s.admin.ListDependants(s.Context(), &dependantsQuery{Name: "k", Version: 1})
+func (s stored) first() *vaultpb.VersionDependants { return s.version(1) }
+
+func (s stored) version(n uint32) *vaultpb.VersionDependants {
+	reply, err := s.admin.ListDependants(s.Context(), &dependantsQuery{Name: "k", Version: n})
 	must(s, err)
 	return reply.GetItems()[0]
 }
 
 func TestWhoMaySignOff(t *testing.T) {
-	s := newStored(t, "aes-256-gcm")
+	atBothLevels(t, testWhoMaySignOff)
+}
+
+func testWhoMaySignOff(t *testing.T, level uint32) {
+	s := storedAtLevel(t, level, "aes-256-gcm")
+	below := uint32(2)
 	for _, c := range []struct {
 		who          string
 		grant, deny  fsm.Action
@@ -69,11 +80,11 @@ func TestWhoMaySignOff(t *testing.T) {
 		if c.deny != "" {
 			s.rule(c.who, true, c.deny)
 		}
-		_, dry := as.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2, DryRun: true})
-		if (dry == nil) != c.signs || s.first().GetFinish().GetFinished() {
-			t.Errorf("the dry run of %s: %v, %v", c.who, dry, s.first())
+		_, dry := as.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: below, DryRun: true})
+		if (dry == nil) != c.signs || s.version(below-1).GetFinish().GetFinished() {
+			t.Errorf("the dry run of %s: %v, %v", c.who, dry, s.version(below-1))
 		}
-		signed, err := as.Keys().SignOff(t.Context(), "k", 2, "rewrapped")
+		signed, err := as.Keys().SignOff(t.Context(), "k", below, "rewrapped")
 		if !c.signs {
 			if kind.Of(err) != kind.Denied {
 				t.Errorf("%s: %v", c.who, err)
@@ -81,17 +92,22 @@ func TestWhoMaySignOff(t *testing.T) {
 			continue
 		}
 		must(t, err)
-		if signed.OtherCallerCount != 1 || (len(signed.OtherCallers) == 1) != c.names || !s.first().GetFinish().GetFinished() {
-			t.Errorf("%s: %+v, %v", c.who, signed, s.first())
+		if signed.OtherCallerCount != 1 || (len(signed.OtherCallers) == 1) != c.names || !s.version(below-1).GetFinish().GetFinished() {
+			t.Errorf("%s: %+v, %v", c.who, signed, s.version(below-1))
 		}
 		_, err = as.Keys().WithdrawSignOff(t.Context(), "k", 0, "")
 		must(t, err)
+		if level >= fsm.KeptLevel { // that version is kept now, so the next caller needs another
+			s.ok(s.app.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("data")}))
+			s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+			below++
+		}
 	}
 }
 
 func TestOnlyARightfulCallerWithdrawsASignOff(t *testing.T) {
 	s := newStored(t, "aes-256-gcm")
-	signOff := func() { s.ok(s.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2})) }
+	signOff := func() { s.ok(s.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Version: 1})) }
 	withdrawn := func(cause fsm.SignOffCause) {
 		t.Helper()
 		if err := s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DEACTIVATE); err == nil || s.first().GetFinish().GetWithdrawnFor() != string(cause) {
@@ -172,7 +188,7 @@ func TestARefusedCallIsReportedOnce(t *testing.T) {
 	s.change("k", 1, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
 	const attempts = 20
 	for range attempts {
-		s.ok(s.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))
+		s.ok(s.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Version: 1}))
 		_ = s.read(s.app) // the suspension refuses it
 		var reporters errgroup.Group
 		for range 8 {

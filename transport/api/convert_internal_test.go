@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
@@ -97,6 +98,7 @@ func conversions() map[string]conversion {
 				"Aliases":      "likewise",
 				"ChangedIndex": internal,
 				"WrittenAt":    "its dependants have it", "DestroyIfFinished": internal, "Spared": internal,
+				"Kept": "finish has it, if it holds in the key's class", "NamedAt": internal, "DestroyUnlessKept": internal,
 				"PublishFor": "the steps say what follows", "IssuedUntil": "likewise", "NotBefore": "likewise",
 				"Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},
@@ -397,11 +399,12 @@ func TestChangeFromPB(t *testing.T) {
 	r := &vaultpb.ChangeKeyRequest{
 		RequestId: "id", Name: "a/b", Version: 7, Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "lost laptop",
 		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true, OverrideInUse: true,
-		IfFinished: true,
+		IfFinished: true, UnlessKept: true,
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := fsm.ChangeKey{Name: "a/b", Version: 7, Action: fsm.ActionCompromise, Reason: "lost laptop", OccurredAt: fsm.TimeOf(at), After: 36 * time.Hour}
 	want.RefuseSignatures, want.OverrideInUse = true, true
+	want.UnlessKept = true
 	want.IfFinished = true
 	if diff := cmp.Diff(want, changeFromPB(r)); diff != "" {
 		t.Error(diff)

@@ -1,0 +1,197 @@
+package vault_test
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/misuse"
+	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
+)
+
+// aging is a cluster in virtual time. Its key k has two versions, and app has written with the first.
+type aging struct {
+	*vaulttest.Cluster
+	t    *testing.T
+	app  policy.Principal
+	data vault.Ciphertext
+}
+
+func withAging(t *testing.T, class fsm.Class, algorithm hsm.Algorithm, test func(*aging)) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &aging{Cluster: vaulttest.Start(t, "n1", "n2"), t: t}
+		class.Name = "aging"
+		class.Lease = fsm.LeaseLeased
+		class.UsageLog = fsm.UsageBuffered
+		class.MinDestroyWait = 24 * time.Hour
+		a.Propose(fsm.CreateClass{Class: class})
+		a.app = a.Client(fsm.RoleUser, "app")
+		key := vault.NewKey{Name: "k", Algorithm: algorithm, Class: class.Name, Labels: []fsm.Label{{Name: "users", Value: "app"}}}
+		_, _, err := a.Node("n1").Keys.Create(t.Context(), a.Admin, vaulttest.Request(), key)
+		a.must(err)
+		if algorithm == hsm.AES256GCM {
+			a.data = a.write(0)
+		}
+		_, _, err = a.Node("n1").Keys.Rotate(t.Context(), a.Admin, vaulttest.Request(), "k", time.Time{}, false)
+		a.must(err)
+		a.swept()
+		test(a)
+	})
+}
+
+func (a *aging) must(err error) {
+	a.t.Helper()
+	if err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+// crypto is a follower's, so that the leader knows only what is reported.
+func (a *aging) crypto() *vault.Crypto { return a.Node("n2").Crypto }
+
+func (a *aging) state() *fsm.State { return a.Node("n1").Replica.State() }
+
+func (a *aging) first() *fsm.KeyVersion { return a.state().KeyRecord("k").VersionRecord(1) }
+
+func (a *aging) swept() { time.Sleep(guard.SweepEvery + time.Second) }
+
+func (a *aging) write(n fsm.Version) vault.Ciphertext {
+	a.t.Helper()
+	out, err := a.crypto().Encrypt(a.t.Context(), a.app, "k", vault.Plaintext{Bytes: []byte("data"), Version: n})
+	a.must(err)
+	time.Sleep(time.Second)
+	return vault.Ciphertext{Bytes: out.Bytes}
+}
+
+func (a *aging) read() {
+	a.t.Helper()
+	_, err := a.crypto().Decrypt(a.t.Context(), a.app, "k", a.data)
+	a.must(err)
+}
+
+func (a *aging) signOff() vault.SignedOff {
+	a.t.Helper()
+	out, err := a.Node("n1").Dependants.SignOff(a.t.Context(), a.Admin, vaulttest.Request(), fsm.SignOff{Name: "k", Below: 2}, false)
+	a.must(err)
+	return out
+}
+
+// warning returns what a caller who oversees the key is told by versions-kept.
+func (a *aging) warning(who policy.Principal) string {
+	all := alert.ForTeam(a.state(), a.state().Time(), who)
+	if i := slices.IndexFunc(all, func(one alert.Alert) bool { return one.Name == "versions-kept" }); i >= 0 {
+		return all[i].What
+	}
+	return ""
+}
+
+func (a *aging) lead(name string, scope fsm.Scope) policy.Principal {
+	lead := a.Client(fsm.RoleUser, name)
+	rule := fsm.Rule{Who: fsm.WhoOf(lead.ID), Actions: []string{string(fsm.RoleOfficer)}, Scope: scope}
+	a.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: rule}}})
+	return lead
+}
+
+func TestALateReadKeepsAVersionAndWarns(t *testing.T) {
+	withAging(t, fsm.Class{DataLifetime: time.Hour}, hsm.AES256GCM, func(a *aging) {
+		time.Sleep(55 * time.Minute)
+		a.app = a.Client(fsm.RoleUser, "app") // a certificate lasts an hour
+		a.read()                              // the next read is therefore not due for a report
+		a.swept()
+		if kept := a.first().Kept; kept != nil {
+			a.t.Fatalf("a read within the lifetime keeps it: %+v", kept)
+		}
+		time.Sleep(6 * time.Minute)
+		a.read()
+		a.swept()
+		lead, other := a.lead("lead", "k"), a.lead("other", "elsewhere")
+		if got := a.warning(lead); !strings.HasSuffix(got, "(k version 1 read after its data lifetime by app)") {
+			a.t.Errorf("the lead is told %q", got)
+		}
+		if got := a.warning(other); got != "" {
+			a.t.Errorf("another team's lead is told %q", got)
+		}
+		sent := alert.Describe("versions-kept", alert.Facts{State: a.state()})
+		if sent == "" || strings.Contains(sent, "app") || strings.Contains(sent, "k version") {
+			a.t.Errorf("receivers are told %q", sent)
+		}
+		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.KeptRead {
+			a.t.Errorf("a range: %+v", out)
+		}
+		a.Propose(fsm.WithdrawSignOff{Name: "k", Version: 1})
+		if got := a.warning(lead); got != "" {
+			a.t.Errorf("after the confirmation, the lead is told %q", got)
+		}
+	})
+}
+
+func TestARangeSkipsAPinnedWriteUntilARewrap(t *testing.T) {
+	withAging(t, fsm.Class{}, hsm.AES256GCM, func(a *aging) {
+		late := a.write(1)
+		a.read()
+		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.SkippedWritten {
+			a.t.Fatalf("after the write: %+v", out)
+		}
+		_, _, err := a.crypto().Rewrap(a.t.Context(), a.app, "k", late, 0)
+		a.must(err)
+		if out := a.signOff(); len(out.Skipped) != 0 || !a.first().SignedOff() {
+			a.t.Errorf("after the rewrap: %+v", out)
+		}
+	})
+}
+
+// The class does not protect versions in use, and the ledger has just heard of another attempt.
+func TestAnAttemptHoldsAJobsDestructionAtOnce(t *testing.T) {
+	withAging(t, fsm.Class{}, hsm.AES256GCM, func(a *aging) {
+		attempt := func() {
+			call := misuse.Call{Caller: a.app, Action: fsm.OpEncrypt, Key: "k", Versions: []fsm.Version{1}, Err: guard.ErrKeyState}
+			a.Node("n2").Misuse.Observe(call)
+			time.Sleep(time.Second)
+		}
+		a.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDeactivate, Reason: "idle"})
+		attempt()
+		a.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDestroy, UnlessKept: true})
+		attempt()
+		if v := a.first(); !v.DestroyAt.IsZero() || v.Kept == nil || v.Kept.Caller != a.app.ID {
+			a.t.Errorf("it is destroyed at %s, and kept for %+v", v.DestroyAt, v.Kept)
+		}
+	})
+}
+
+func TestADeactivatedVersionAgreesLikeItDecapsulates(t *testing.T) {
+	class := fsm.Class{OriginatorPeriod: time.Hour, RecipientPeriod: 2 * time.Hour}
+	withAging(t, class, hsm.ECDHP256, func(a *aging) {
+		peer := other(a.t, hsm.ECDHX25519)
+		agree := func(reason string) ([]byte, error) {
+			out, err := a.crypto().Agree(a.t.Context(), a.Admin, "k", 1, peer, reason)
+			return out.Bytes, err
+		}
+		secret, err := agree("")
+		a.must(err)
+		a.swept()
+		if at := a.first().WrittenAt; !at.IsZero() {
+			a.t.Errorf("an agreement counts as a write at %s", at)
+		}
+		for _, step := range []struct {
+			wait    time.Duration
+			reason  string
+			refusal error
+		}{{time.Hour, "", nil}, {time.Hour, "", guard.ErrKeyState}, {0, "an old archive", nil}} {
+			time.Sleep(step.wait + time.Minute) // the scheduler applies the date
+			again, err := agree(step.reason)
+			if a.first().State != fsm.StateDeactivated || !errors.Is(err, step.refusal) || (err == nil && !bytes.Equal(again, secret)) {
+				a.t.Errorf("%+v: the version is %s: %v", step, a.first().State, err)
+			}
+		}
+	})
+}
