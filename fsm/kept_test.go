@@ -331,3 +331,18 @@ func TestARestoreRepeatsAHoldBelowLevel6Too(t *testing.T) {
 		s.hasStates(fsm.StateActive, fsm.StateActive)
 	}
 }
+
+func TestTheApproversOfAMoveHearOfTheSignOffGrant(t *testing.T) {
+	s := rotated(t, 6, automatic())
+	other := automatic()
+	other.Name = "other"
+	other.ProtectInUse = aDay
+	s.must(fsm.CreateClass{Class: other})
+	s.must(granting(allow("app", "sign-off", fsm.ScopeOfClass(other.Name))))
+	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: "destroy", Quorum: 1}})
+	move := fsm.Entry{Command: fsm.SetKeyClass{Name: "k", Class: other.Name}, Actor: alice, RequestID: s.requestID(), Time: s.clock}
+	_, _, needs := s.m.State().Try(move)
+	if !strings.Contains(needs.Why, "holder of sign-off") || !strings.Contains(needs.Why, "protect_in_use would be lower") {
+		t.Errorf("the reason is %q", needs.Why)
+	}
+}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // A grant of ActionSignOff lets a job sign off without asking anyone, so the approvals to destroy are given once, for the grant.
@@ -58,7 +59,11 @@ func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	}
 	approvals := x.state.Approvals()
 	rules := slices.Concat(approvals.For(ActionDestroy.Deed(), &was), approvals.For(ActionDestroy.Deed(), &is))
-	return x.need("a holder of sign-off on class "+is.Name+" could decide alone which of its versions can be destroyed", rules...)
+	if x.probe != nil && len(rules) > 0 { // need keeps only the first reason, and the move may have another
+		why := "a holder of sign-off on class " + is.Name + " could decide alone which of its versions can be destroyed; "
+		x.probe.Why = strings.TrimSuffix(why+x.probe.Why, "; ")
+	}
+	return x.need("", rules...)
 }
 
 // BeyondGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
