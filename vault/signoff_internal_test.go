@@ -37,7 +37,8 @@ func TestWhatASignOffSaysAboutItsCallers(t *testing.T) {
 	} {
 		out := SignedOff{Key: k}
 		record := UseRecord{Gaps: c.gaps, versions: map[usage.Version]VersionUse{{KeyID: "id", Version: 2}: c.use}}
-		out.addCallers(fsm.New().State(), "signer", 3, record)
+		out.addVersions(fsm.New().State(), fsm.SignOff{Below: 3}, 0)
+		out.addCallers(fsm.New().State(), "signer", record)
 		if !slices.Equal(out.Versions, []fsm.Version{2}) {
 			t.Errorf("%s: it covers the versions %v", name, out.Versions)
 		}
