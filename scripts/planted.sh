@@ -79,16 +79,18 @@ obstructive=(sign-off-ignored lifetime-ignored gap-blocks destruction-always-hel
 
 misjudge_versions() {
   edit fsm/finished.go \
-    's/^\tcase class != nil && class\.DataLifetime != 0/& \&\& planted != "lifetime-ignored"/' \
+    's/^\tcase k\.hasLifetime\(class, v\)/& \&\& planted != "lifetime-ignored"/' \
     's/^\tcase v\.Spared:$/case planted == "silence-finishes" \&\& class.DataLifetime == 0: f = Finish{ByDataLifetime, k.lastWrite(v).Add(180 * 24 * MinPeriod)}; &/' \
     's/^func \(k \*Key\) ShowsWrites\(.*\{$/& if planted == "lifetime-covers-all" { return true }/' \
-    's/written\.After\(v\.WrittenAt\)/& \&\& planted != "late-write-ignored"/' \
-    's/^\tcase used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
-    's/^\tcase used\.Asked:$/& if planted == "attempt-ignored" { return }/' \
     's/^\tif v\.SignedOff\(\) &&/& planted != "sign-off-ignored" \&\&/'
+  edit fsm/keptreports.go \
+    's/^func \(k \*Key\) noteNeed\(.*\{$/& if planted == "late-write-ignored" \&\& used.WroteAt != 0 { return }/' \
+    's/^\tcase stated && used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
+    's/^\tcase stated && used\.Asked:$/& if planted == "attempt-ignored" { return }/'
   edit fsm/signoff.go \
-    's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/' \
-    's/^func \(c WithdrawSignOff\) replay\(.*\{$/& if planted == "withdrawal-not-replayed" { return Taken{} }/'
+    's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/'
+  edit fsm/keptrestore.go \
+    's/^func \(\w+ lostEvidence\) replay\(.*\{$/& if planted == "withdrawal-not-replayed" { return Taken{} }/'
   edit fsm/inuse.go 's/^\tif (cause == "" && v\.DestroyIfFinished)/if planted == "destruction-always-held" || \1/'
   edit cmd/internal/commands/keys/retirechoice.go 's/^\t\tcase dependence\.Gap:/& if planted == "gap-blocks" { return false }/'
 }

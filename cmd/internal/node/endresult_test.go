@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-vault/conclave/vault/guard"
 )
 
 // TestCommandsShowTheEndResult needs virtual time, because no period is shorter than an hour.
@@ -60,7 +62,11 @@ func TestCommandsShowTheEndResult(t *testing.T) {
 		says("decrypt rows DIR/rows", 0, "a row")
 
 		says("decrypt cookies DIR/cookies", 0, "a row")
-		says("bulk retire --prefix cookies --finished --destroy --reason expired", 0,
-			`(?s)lifetime may be too short:\n  administrator/root.*version 1 will be destroyed`)
+		time.Sleep(guard.SweepEvery + 2*time.Minute) // of the bubble's clock: the node reports the read, and the alerts follow
+		const retire = "bulk retire --prefix cookies --finished --destroy --reason expired"
+		says(retire, 0, `skipped +version 1 stays \(kept .* read after its data lifetime`)
+		says("alerts", 11, `(?s)versions-kept.*cookies version 1 read after its data lifetime by root.*--withdraw --version N`)
+		c.do("key sign-off cookies --version 1 --reason expired")
+		says(retire, 0, "version 1 will be destroyed")
 	})
 }

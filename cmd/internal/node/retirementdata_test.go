@@ -39,7 +39,8 @@ func TestOnlyFinishedVersionsAreDestroyed(t *testing.T) {
 		defer c.disconnect()
 		c.openStores()
 		for day, event := range c.planEvents() {
-			c.rotateStores(day%4 == 1)
+			// A range skips the versions that are kept already. Only a new one has a withdrawal that an event could lose.
+			c.rotateStores(day%4 == 1 || event != nil)
 			c.runStores(func(s *dataStore) storeStep { return s.early })
 			c.workThrough(event)
 			c.retireFinished()

@@ -19,11 +19,12 @@ type dataModel struct {
 
 type modelVersion struct {
 	keyVersion
-	expires                         bool
-	replacedAt, lastWrite, lastCall time.Time
-	signedOffAt                     time.Time // zero: no sign-off stands
-	due                             bool      // a retirement had to take it
-	destroyed                       bool      // while it was finished
+	expires               bool
+	replacedAt, lastWrite time.Time
+	signedOffAt           time.Time // zero: no sign-off stands
+	keptAt                time.Time // when it was seen to be needed against a statement; zero: never
+	due                   bool      // a retirement had to take it
+	destroyed             bool      // while it was finished
 }
 
 func newDataModel(t *testing.T) *dataModel { return &dataModel{t: t} }
@@ -44,12 +45,23 @@ func (m *dataModel) addVersion(s *dataStore) {
 	m.versions = append(m.versions, &modelVersion{keyVersion: keyVersion{s.name, m.primary(s) + 1}, expires: s.expires})
 }
 
-// called notes a use or a rightful attempt, which withdraws the version's sign-off.
+// called notes a use or a rightful attempt.
 func (m *dataModel) called(s *dataStore, version uint32) {
 	v := m.of(s)[version-1]
-	v.lastCall = time.Now()
 	v.due = false
-	v.signedOffAt = time.Time{}
+	v.withdraw()
+}
+
+// withdraw keeps a version that is signed off.
+func (v *modelVersion) withdraw() {
+	if !v.signedOffAt.IsZero() {
+		v.signedOffAt = time.Time{}
+		v.keptAt = time.Now()
+	}
+}
+
+func (m *dataModel) hasSignOff(s *dataStore) bool {
+	return slices.ContainsFunc(m.of(s), func(v *modelVersion) bool { return !v.signedOffAt.IsZero() })
 }
 
 func (m *dataModel) wrote(s *dataStore, version uint32) {
@@ -59,7 +71,7 @@ func (m *dataModel) wrote(s *dataStore, version uint32) {
 
 func (m *dataModel) signOff(s *dataStore) {
 	for _, v := range m.of(s) {
-		if !v.replacedAt.IsZero() && v.signedOffAt.IsZero() {
+		if !v.replacedAt.IsZero() && v.signedOffAt.IsZero() && v.keptAt.IsZero() {
 			v.signedOffAt = time.Now()
 		}
 	}
@@ -67,7 +79,16 @@ func (m *dataModel) signOff(s *dataStore) {
 
 func (m *dataModel) withdraw(s *dataStore) {
 	for _, v := range m.of(s) {
-		v.signedOffAt = time.Time{}
+		v.withdraw()
+	}
+}
+
+// lostEvidence notes a restore without the events after the given time.
+func (m *dataModel) lostEvidence(after time.Time) {
+	for _, v := range m.versions {
+		if v.keptAt.After(after) {
+			v.keptAt = time.Time{}
+		}
 	}
 }
 
@@ -86,7 +107,7 @@ func (m *dataModel) restored(keptUntil time.Time) {
 func (v *modelVersion) finished(starts ...time.Time) bool {
 	start := slices.MaxFunc(append(starts, v.replacedAt), time.Time.Compare)
 	expired := v.expires && !v.replacedAt.IsZero() && time.Since(start) > dataLifetime
-	return expired || !v.signedOffAt.IsZero()
+	return v.keptAt.IsZero() && (expired || !v.signedOffAt.IsZero())
 }
 
 func (v *modelVersion) in(s *fsm.State) *fsm.KeyVersion {
@@ -112,12 +133,12 @@ func (m *dataModel) checkKept(s *fsm.State) {
 	}
 }
 
-// checkScheduled fails if a retirement left a finished version. The cluster may count a data lifetime from a later time
-// than the last write: from when its record begins, and from a read, which a restarted node cannot tell from a write.
+// checkScheduled fails if a retirement left a finished version. The cluster counts a data lifetime from when its record
+// begins, if that is after the last write.
 func (m *dataModel) checkScheduled(s *fsm.State, output string) {
 	m.t.Helper()
 	for _, v := range m.versions {
-		v.due = m.upgraded() && v.finished(v.lastCall, m.recordedSince)
+		v.due = m.upgraded() && v.finished(v.lastWrite, m.recordedSince)
 		if v.due && !v.doomedIn(s) {
 			m.t.Fatalf("left behind: %s is finished, and is still %s:\n%s", v.keyVersion, v.in(s).State, output)
 		}

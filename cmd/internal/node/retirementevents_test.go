@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -78,10 +79,12 @@ func (c *dataCompany) awaitReports() {
 }
 
 func (c *dataCompany) upgrade(eventDay) {
-	_, _, err := c.leader().vault.Members.RaiseFeatureLevel(c.ctx(), c.admin, request(), fsm.FeatureLevel)
-	c.must(err)
-	c.data.recordedSince = time.Now()
-	c.awaitSchedule()
+	for level := c.state().FeatureLevel() + 1; level <= fsm.FeatureLevel; level++ {
+		_, _, err := c.leader().vault.Members.RaiseFeatureLevel(c.ctx(), c.admin, request(), level)
+		c.must(err)
+		c.data.recordedSince = cmp.Or(c.data.recordedSince, time.Now())
+		c.awaitSchedule()
+	}
 	c.do(fmt.Sprintf("class update %s --data-lifetime %.0fh", expiringClass, dataLifetime.Hours()))
 	for _, a := range c.applications {
 		c.do("grant " + a.name + " sign-off *")
@@ -153,6 +156,7 @@ func (c *dataCompany) restoreBackupAlone(day eventDay) {
 	c.awaitSchedule()
 	c.do("key release --all")
 	c.data.restored(time.Time{})
+	c.data.lostEvidence(day.backupAt)
 }
 
 // restoreCluster loses every node, and starts a sealed one from the backup. The restore is complete if it has logs.

@@ -202,7 +202,8 @@ func (c *company) controls(leader *process, target *ownedKey) string {
 
 // announcers are the alerts that tell of coming dates.
 var announcers = map[string]lossEvent{
-	"keys-ending": deactivation, "versions-ending": deactivation, "decryption-ending": recipientEnd, "destruction-coming": destruction,
+	"keys-ending": deactivation, "versions-ending": deactivation, "versions-ending-in-use": deactivation,
+	"decryption-ending": recipientEnd, "destruction-coming": destruction,
 }
 
 // readAlerts runs the command that the raised alerts recommend. An alert has only the number of its versions, so a listed

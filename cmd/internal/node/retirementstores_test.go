@@ -205,7 +205,7 @@ func (c *dataCompany) signOffAsJob(s *dataStore) {
 }
 
 func (c *dataCompany) withdraw(s *dataStore) {
-	if c.data.upgraded() {
+	if c.data.hasSignOff(s) {
 		_, err := c.connect(s.writer).WithdrawSignOff(c.ctx(), &vaultpb.WithdrawSignOffRequest{Name: s.name})
 		c.must(err)
 		c.data.withdraw(s)
