@@ -21,7 +21,7 @@ var datedAlerts = []string{
 	"authority-ending", "node-certificate-ending", "host-certificate-ending", "issuers-ending",
 	"roots-ending", "keys-ending", "keys-lapsed", "versions-ending", "versions-ended",
 	"decryption-ending", "decryption-ended", "destruction-coming", "versions-running-out",
-	"keys-running-out", "identities-running-out",
+	"keys-running-out", "identities-running-out", "versions-ending-in-use",
 }
 
 // Dates returns the address of the finding's entries in the calendar, or "".
