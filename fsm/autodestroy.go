@@ -16,7 +16,8 @@ func (k *Key) retires(c *Class, v *KeyVersion) bool {
 }
 
 // DestructionInterrupted reports whether the destruction of a finished version has lost its date, to a new epoch or to a hold that
-// a sign-off has answered, and nobody is known to object. A class with auto_destroy treats such a version like one that it has yet to schedule.
+// a sign-off has answered, and nobody is known to object. A class with auto_destroy treats such a version like one that it has
+// yet to schedule.
 func (v *KeyVersion) DestructionInterrupted() bool {
 	undated := v.State == StateDestroyScheduled && v.DestroyIfFinished && v.DestroyAt.IsZero()
 	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != WithdrawnRestored

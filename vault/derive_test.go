@@ -66,7 +66,8 @@ func TestAgreement(t *testing.T) {
 			"nothing": nil, "garbage": []byte("no key"), "the key's own half": own, "too much": make([]byte, 1<<16),
 			"a key of another curve": other(t, alg), "a point of small order": lowOrder(t, alg),
 		} {
-			if out, err := first.Crypto.Agree(t.Context(), w.Admin, name, 0, bad, ""); !errors.Is(err, control.ErrInvalid) && !errors.Is(err, hsm.ErrInput) || out.Bytes != nil {
+			out, err := first.Crypto.Agree(t.Context(), w.Admin, name, 0, bad, "")
+			if !errors.Is(err, control.ErrInvalid) && !errors.Is(err, hsm.ErrInput) || out.Bytes != nil {
 				t.Errorf("%s: agreed with %s: %x, %v", alg, what, out.Bytes, err)
 			}
 		}
@@ -77,7 +78,8 @@ func TestAgreement(t *testing.T) {
 		t.Errorf("a stranger agrees: %v", err)
 	}
 	w.change("ecdh-p256", fsm.ActionSuspend)
-	if _, err := nodes[2].Crypto.Agree(t.Context(), w.Admin, "ecdh-p256", 0, other(t, hsm.ECDHX25519), ""); !errors.Is(err, guard.ErrKeyState) {
+	peer := other(t, hsm.ECDHX25519)
+	if _, err := nodes[2].Crypto.Agree(t.Context(), w.Admin, "ecdh-p256", 0, peer, ""); !errors.Is(err, guard.ErrKeyState) {
 		t.Errorf("a suspended key agrees: %v", err)
 	}
 }

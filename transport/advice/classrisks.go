@@ -81,7 +81,10 @@ func MoveUnderSignOff(ctx context.Context, c Rules, to string, from ...string) s
 		return ""
 	}
 	next := func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }
-	for page := range client.Pages(ctx, c.ListGrants, &vaultpb.ListGrantsRequest{Path: string(fsm.ScopeOfClass(to))}, next) {
+	for page, err := range client.Pages(ctx, c.ListGrants, &vaultpb.ListGrantsRequest{Path: string(fsm.ScopeOfClass(to))}, next) {
+		if err != nil {
+			return ""
+		}
 		if slices.ContainsFunc(page.GetItems(), func(g *vaultpb.Grant) bool { return GivesSignOff(g, to) }) {
 			return "class " + to + " has a grant of sign-off, so a move into it needs the approvals to destroy the key"
 		}
