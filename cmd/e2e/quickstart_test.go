@@ -24,7 +24,7 @@ func TestTheReadmeStartsAClusterFromACheckout(t *testing.T) {
 	state := t.TempDir()
 	dir := filepath.Join(state, "conclave", "dev")
 	reader := caller{env: map[string]string{}, dir: t.TempDir()}
-	for _, use := range []string{"conclave key create kept --algorithm ed25519", "echo hello | conclave sign kept"} {
+	for start, use := range []string{"conclave key create kept --algorithm ed25519", "echo hello | conclave sign kept"} {
 		cmd := exec.Command("bash", "-c", "exec "+command)
 		cmd.Dir, cmd.Env = "../..", append(os.Environ(), "XDG_STATE_HOME="+state)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -43,6 +43,9 @@ func TestTheReadmeStartsAClusterFromACheckout(t *testing.T) {
 		d := &devCluster{process: process, cluster: cluster{dir: dir}}
 		if err := d.look(); err != nil {
 			t.Fatal(err)
+		}
+		if said := process.Stderr(); strings.Contains(said, "the existing cluster") != (start > 0) {
+			t.Errorf("start %d says:\n%s", start+1, said)
 		}
 		pids := d.pids()
 		reader.bash(t, ". "+dir+"/env.sh\ntest $(command -v conclave) = "+dir+"/bin/conclave\n"+use)

@@ -36,15 +36,19 @@ type forming struct {
 }
 
 func (f *forming) form(ctx context.Context) error {
+	first, master := "initialising the cluster on n1", "generating the master key: three custodians, two needed"
+	if exists(f.membership(f.places[0].ID)) {
+		first, master = "starting the existing cluster, with its keys", "checking that it has a master key"
+	}
 	steps := []struct {
 		text string
 		do   func(context.Context) error
 	}{
 		{"writing configurations", f.configure},
-		{"initialising the cluster on n1", f.found},
+		{first, f.found},
 		{"waiting for the cluster to answer", f.answer},
 		{"joining the other nodes", f.joinAll},
-		{"generating the master key: three custodians, two needed", f.genesis},
+		{master, f.genesis},
 		{"unsealing every node with two shares", f.unseal},
 		{"issuing the user's certificate", f.certificates},
 		{"requesting a signature from every node", f.proveAll},
