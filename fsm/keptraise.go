@@ -26,6 +26,30 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	return nil
 }
 
+// Overruled reports whether a standing sign-off has erased the evidence of an event from the state, and returns the command that
+// withdraws it. The raise itself finds a version that is spared.
+func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) {
+	evidence := e.evidence()
+	needed := evidence != nil && (evidence.action == actionHold || keepRanks[KeepCause(evidence.cause)] != 0)
+	if !needed && e.Action != ActionCancelDestroy {
+		return WithdrawSignOff{}, false
+	}
+	k := s.KeyRecordByID(KeyID(e.SubjectID))
+	if k.lacks(e.Version) || e.Version == 0 {
+		return WithdrawSignOff{}, false
+	}
+	v := k.VersionRecord(e.Version)
+	return WithdrawSignOff{Name: k.Name, Version: e.Version, Reason: neededBefore}, v.SignedOff() && !v.Spared
+}
+
+const neededBefore = "it was seen to be needed before that sign-off"
+
+// by lets a node withdraw what State.Overruled finds. A report of a use could do the same.
+func (c WithdrawSignOff) by(s *State, from NodeID) bool {
+	_, member := s.Node(from)
+	return member && s.FeatureLevel() == KeptLevel-1
+}
+
 // raiseToKeptLevel applies the rules of KeptLevel to what happened before it.
 func (x *execution) raiseToKeptLevel() {
 	var names []KeyName
@@ -68,7 +92,7 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 		return
 	}
 	if v.SignedOff() {
-		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", "it was seen to be needed before that sign-off")
+		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", neededBefore)
 	}
 	k.holdIfInUse(x, v.Version, "")
 }

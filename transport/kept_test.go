@@ -90,6 +90,22 @@ func TestAtLevel5OnlyAJobStopsAtADisputedVersion(t *testing.T) {
 	s.signedOff(1, 2, 3)
 }
 
+func TestTheRaiseFindsAWithdrawalThatASignOffHasReplaced(t *testing.T) {
+	s := storedAtLevel(t, fsm.FinishedLevel, "aes-256-gcm")
+	s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+	s.signOffBelow(s.admin, 3)
+	must(t, s.read(s.app))
+	s.signedOff(2)
+	s.signOffBelow(s.admin, 3)
+	s.signedOff(1, 2)
+
+	s.ok(s.admin.RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
+	if all := s.signOffBelow(s.admin, 3).GetSkipped(); len(all) != 1 || all[0].GetVersion() != 1 {
+		t.Errorf("a range skips %v", all)
+	}
+	s.signedOff(2)
+}
+
 func TestAtLevel5ReportsHaveNoLaterFields(t *testing.T) {
 	s := storedAtLevel(t, fsm.FinishedLevel, "aes-256-gcm")
 	s.signOffBelow(s.admin, 2)

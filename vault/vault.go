@@ -222,6 +222,7 @@ func New(cfg Config) (*Vault, error) {
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
 		AnchorTrouble: v.anchors.trouble,
 		TangAddr:      cfg.TangAddr,
+		BeforeRaise:   v.beforeRaise,
 		CheckHost:     cfg.CheckHost,
 		Calls:         v.Calls,
 		Datacenter:    cfg.Datacenter,

@@ -235,6 +235,11 @@ func (k *Keeper) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id f
 	if cmd.Nodes, err = k.understood(ctx, k.plane.State()); err != nil {
 		return 0, 0, err
 	}
+	if k.cfg.BeforeRaise != nil {
+		if err := k.cfg.BeforeRaise(ctx, level); err != nil {
+			return 0, 0, err
+		}
+	}
 	if _, err := k.plane.Write(ctx, c, id, level, cmd); err != nil {
 		return 0, 0, err
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	Seal    *seal.Keeper
 	Calls   *calendar.Calls
 	Version string // of the program, for status
+	// BeforeRaise prepares for a feature level that every node understands. It may be nil.
+	BeforeRaise func(ctx context.Context, level uint32) error
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
 	ClusterAddr, APIAddr string
 	// Datacenter is the setting, of which the state is told in the same way; empty: the state's label stays.
