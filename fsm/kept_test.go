@@ -125,6 +125,18 @@ func TestACallIsUndecidedUntilAPersonAnswers(t *testing.T) {
 	}
 }
 
+func TestAWithdrawalKeepsANamedVersionThatALifetimeFinishes(t *testing.T) {
+	for level, code := range map[uint32]fsm.Code{5: fsm.CodeState, 6: fsm.CodeOK} {
+		s := rotated(t, level, expiring())
+		s.live(32)
+		s.expect(fsm.CodeState, fsm.WithdrawSignOff{Name: "k"})
+		if s.expect(code, fsm.WithdrawSignOff{Name: "k", Version: 1}); code == fsm.CodeOK {
+			s.isKeptFor(fsm.KeptByCommand)
+			s.endsHeld(fsm.InUseUnfinished)
+		}
+	}
+}
+
 func TestALongerLifetimeReleasesOnlyTheReadsThatItCovers(t *testing.T) {
 	s := rotated(t, 6, storing(lifetime))
 	s.pass(lifetime + aDay)

@@ -140,7 +140,7 @@ func (c SignOff) demand(x *execution, k *Key) error {
 }
 
 // WithdrawSignOff withdraws the sign-off of one version, or of every version (0). It also confirms that a version
-// stays which a call has made kept. It needs no approval, because it keeps data.
+// stays which a call has made kept, and keeps a named one that a lifetime finishes. It needs no approval, because it keeps data.
 type WithdrawSignOff struct {
 	Name    KeyName `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint,omitempty"`
@@ -156,8 +156,12 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	if err := cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
+	schedule := x.state.Schedule()
 	fits := func(v KeyVersion) bool {
-		return (v.SignedOff() || x.state.Schedule().Undecided(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
+		if c.Version == v.Version && x.state.FeatureLevel() >= KeptLevel && schedule.Finish(&k, &v).By != "" {
+			return true
+		}
+		return (v.SignedOff() || schedule.Undecided(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
 	}
 	if !slices.ContainsFunc(k.Versions, fits) {
 		return refuse(CodeState, "key %s has no such sign-off to withdraw: see its versions (conclave key show)", k.Name)
@@ -174,6 +178,7 @@ func (c WithdrawSignOff) apply(x *execution) error {
 			k.holdIfInUse(x, v.Version, "")
 		default:
 			k.keepVersion(x, v.Version, Keep{Cause: KeptByCommand}, c.Reason)
+			k.holdIfInUse(x, v.Version, "")
 		}
 	}
 	return nil
