@@ -13,8 +13,11 @@ import (
 const (
 	// LossShown is how long an alert reports a loss that has happened.
 	LossShown = 7 * day
-	// callersWithin is how long a caller keeps a warning raised. It spans the pause of a weekly job.
+	// callersWithin is how long a refused caller keeps a warning raised. It spans the pause of a weekly job.
 	callersWithin = 8 * day
+	// writersWithin spans the pause of a monthly job, because a deactivation cannot be undone. It exceeds the time for which a date
+	// is announced, so a warning that a write has raised then lasts until the date.
+	writersWithin = 35 * day
 )
 
 var lossKinds = map[fsm.DueKind]Kind{fsm.DueDeactivate: Deactivation, fsm.DueProcessingEnd: RecipientEnd, fsm.DueDestroy: Destruction}
@@ -94,7 +97,7 @@ func (c Calendar) stillWritten(k *fsm.Key, v *fsm.KeyVersion, use fsm.VersionUse
 		return false
 	}
 	called := !v.WrittenAt.After(use.LastUsed) // a change of the primary version sets WrittenAt too
-	return v.Version != k.Primary && !v.SignedOff() && called && v.WrittenAt.After(c.Now.Add(-callersWithin))
+	return v.Version != k.Primary && !v.SignedOff() && called && v.WrittenAt.After(c.Now.Add(-writersWithin))
 }
 
 func alertBefore(l fsm.Loss, inUse bool) string {

@@ -97,7 +97,7 @@ func TestAVersionThatIsStillWrittenWithGetsAWarning(t *testing.T) {
 			now := fsm.TimeOf(time.Now())
 			k.Propose(fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{{Key: k.id, Version: 1, At: now, WroteAt: now}}})
 			k.announced(0, "versions-ending-in-use")
-			k.announced(9*aDay, c.idle)
+			k.announced(13*aDay, "versions-ending-in-use")
 		})
 	}
 }
