@@ -53,7 +53,7 @@ func (c ExecuteDue) replay(r *restore) Taken {
 	c.Revision = k.Revision
 	switch v, has := k.Version(c.Version); {
 	case c.Kind == DueRetire:
-		r.note("the version is kept, because a restore starts the period of auto_destroy again")
+		r.note("the version stays for now, because a restore starts the period of auto_destroy again")
 	case !has && c.Kind == DueDeactivate && k.PrimaryVersion().State == StateActive:
 		// A version that is lost has ended. This update fails, which holds the key.
 		return r.repeat(keySubject(k.Name), UpdateKey{Name: k.Name, Version: c.Version, DeactivateAt: new(r.state.now)})

@@ -41,8 +41,12 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 			cause = "a hold or a restore"
 		}
 		if len(k.GetSteps()) > 0 && !slices.ContainsFunc(k.GetSteps(), needsOfficer) {
-			all = append(all, fmt.Sprintf("%s interrupted the destruction of version %d, and its class will schedule it again; "+
-				"to keep the version, run: %s", cause, v.GetVersion(), suggest.Command("conclave key cancel-destroy %s", target)))
+			again := "its class will schedule it again"
+			if v.GetFinish().GetStatement() == "" {
+				again += " only after a new sign-off"
+			}
+			all = append(all, fmt.Sprintf("%s interrupted the destruction of version %d, and %s; to keep the version, run: %s",
+				cause, v.GetVersion(), again, suggest.Command("conclave key cancel-destroy %s", target)))
 			continue
 		}
 		why, override := cause+" removed its date", suggest.Part(nil)

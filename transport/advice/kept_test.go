@@ -50,3 +50,15 @@ func TestAnAnsweredHoldIsNotBlamedOnARecovery(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestAnInterruptedDestructionSaysIfItNeedsASignOff(t *testing.T) {
+	for statement, needs := range map[string]bool{"": true, "data-lifetime": false} {
+		got := advice.HeldDestructions(&vaultpb.Key{
+			Name: "k", Steps: []*vaultpb.KeyStep{{Step: "retire"}},
+			Versions: []*vaultpb.KeyVersion{{Version: 1, State: "destroy-scheduled", Finish: &vaultpb.VersionFinish{Statement: statement}}},
+		})
+		if len(got) != 1 || strings.Contains(got[0], "only after a new sign-off") != needs {
+			t.Errorf("with the statement %q: %q", statement, got)
+		}
+	}
+}

@@ -534,7 +534,7 @@ groups:
         expr: max by (job) (conclave_alert{name="versions-kept"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "versions-kept: a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run conclave key sign-off KEY --version N, and if it stays, run conclave key sign-off KEY --withdraw --version N."
+          summary: "versions-kept: a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run conclave key sign-off KEY --version N, and if it stays, cancel its held destruction or, if it has none, run conclave key sign-off KEY --withdraw --version N."
           description: "Run conclave help versions-kept."
 
       - alert: ConclaveRestrictionUnheard

@@ -350,7 +350,8 @@ var Rules = []Rule{
 		slow: true, find: destructionsHeld, describe: counted("destruction is", "destructions are", "held because the version may be needed")},
 	{Name: "versions-kept", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run " +
-			"conclave key sign-off KEY --version N, and if it stays, run conclave key sign-off KEY --withdraw --version N",
+			"conclave key sign-off KEY --version N, and if it stays, cancel its held destruction or, if it has none, run " +
+			"conclave key sign-off KEY --withdraw --version N",
 		Next: "conclave help versions-kept", find: versionsKept, label: keptLabel,
 		describe: counted("key version is", "key versions are", "kept because of a call, until a person decides")},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,

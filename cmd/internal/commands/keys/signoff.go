@@ -85,6 +85,11 @@ func signOff(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.Sig
 	if reply.GetCallersIncomplete() {
 		e.Say(callersIncomplete)
 	}
+	if req.GetVersion() != 0 && !req.GetDryRun() {
+		for _, held := range advice.HeldDestructions(reply.GetKey()) {
+			e.Say("%s", held)
+		}
+	}
 	if err := showSignOff(e, req, reply); err != nil || len(reply.GetNeeds()) == 0 {
 		return err
 	}
