@@ -156,6 +156,9 @@ func (u *upgrade) raise() {
 		if raised := u.new.exits(0, "", "level raise"); namesRaise(raised.Stderr) != (level < fsm.FeatureLevel) {
 			u.t.Errorf("the raise to level %d of %d says: %s", level, fsm.FeatureLevel, raised.Stderr)
 		}
+		if level == fsm.KeptLevel {
+			u.level6Keeps()
+		}
 	}
 	u.advises(u.new, 0)
 	u.new.exits(0, "already at feature level", "level raise")
