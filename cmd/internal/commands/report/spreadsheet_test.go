@@ -1,6 +1,7 @@
 package report_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -8,12 +9,13 @@ import (
 func TestANameStaysTextInASpreadsheetOnRequest(t *testing.T) {
 	w := newWorld(t, "bob", "n1")
 	w.do("", "key create 1e5 --algorithm ed25519 --purpose =1+1 --label users=bob")
+	start := regexp.MustCompile(`since \d\S*Z`) // of the report's period, which moves between two runs
 	for _, report := range []string{"inventory", "migration", "access"} {
 		command := "report " + report + " --prefix 1e5 --csv"
-		plain := w.do("", command)
+		plain := start.ReplaceAllString(w.do("", command), "since")
 		w.says([]string{plain}, "\n1e5,")
 		want := strings.ReplaceAll(plain, "\n1e5,", "\n'1e5,") // numbers, dates and truth values stay as they are
-		if got := w.do("", command+" --mark-text"); got != want {
+		if got := start.ReplaceAllString(w.do("", command+" --mark-text"), "since"); got != want {
 			t.Errorf("%s: got\n%swant\n%s", report, got, want)
 		}
 	}
