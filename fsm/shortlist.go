@@ -138,7 +138,7 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 // ShortlistDue has the keys with a destruction, or a date in their Calendar, that is still to happen and is not after a time.
 func (s *State) ShortlistDue(until Time) Shortlist {
 	unscheduled := s.marked(markHeld, 0, 0)
-	return Shortlist{append(s.scheduled(until, DueRotate, DueDeactivate, DueProcessingEnd, DueDestroy), unscheduled)}
+	return Shortlist{append(s.scheduled(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueDestroy), unscheduled)}
 }
 
 // scheduled finds dates of some kinds up to a time. The schedule has only a version's next step, which is enough because no recipient
