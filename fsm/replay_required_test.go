@@ -26,7 +26,8 @@ func (p restoreProperty) mustReplay(h timeline, f fact) bool {
 	switch {
 	case last.action == "cluster.epoch": // the epoch of a real restore holds the same keys
 		return f.key == ""
-	case last.action == "key.due" && leadsTo("destroying"): // a destruction must be scheduled again
+	case last.action == "key.due" && (leadsTo("destroying") || leadsTo("destroy-scheduled")):
+		// A destruction must be scheduled again, and auto_destroy starts its period again.
 		return false
 	case last.action == "authority.trust" && h[len(h)-2].state.Foreign().Authority(last.events[0].SubjectID) == nil:
 		// Trusting a CA again adds access. Its former denials return with it, and also count for other rules of the same CA.
