@@ -393,7 +393,7 @@ func (j job) relabel(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 func (j *journal) run(ctx context.Context, b *batch, c *client.Client) error {
 	results := make([]keyResult, len(j.Keys))
 	for i, k := range j.Keys {
-		if results[i] = j.before[k.Name]; !results[i].Finished() {
+		if results[i] = *j.before[k.Name]; !results[i].Finished() {
 			results[i] = keyResult{Name: k.Name, Result: resultOpen}
 		}
 	}

@@ -21,7 +21,7 @@ import (
 // journal is an open results file: a job, then one result a line. A key's last line counts.
 type journal struct {
 	job
-	before map[string]keyResult // of earlier runs
+	before map[string]*keyResult // of earlier runs, for each key; pointers, because a map has up to twice as many slots as entries
 	file   *os.File
 	head   []byte // the first bytes of the file, which show its encoding
 
@@ -197,9 +197,9 @@ func parseJournal(file io.Reader) (*journal, error) {
 	if err := d.job(&j.job); err != nil {
 		return nil, err
 	}
-	j.before = make(map[string]keyResult, len(j.Keys))
+	j.before = make(map[string]*keyResult, len(j.Keys))
 	for _, k := range j.Keys {
-		j.before[k.Name] = keyResult{Name: k.Name}
+		j.before[k.Name] = &keyResult{Name: k.Name}
 	}
 	for details := 0; ; {
 		var o keyResult
@@ -219,9 +219,9 @@ func parseJournal(file io.Reader) (*journal, error) {
 			o.Detail = "see the results file"
 			o.Skipped = nil
 		}
-		details += detailBytes(o) - detailBytes(last)
+		details += detailBytes(o) - detailBytes(*last)
 		o.Name, o.RequestID = last.Name, cmp.Or(o.RequestID, last.RequestID) // one copy of each name is kept
-		j.before[o.Name] = o
+		*last = o
 	}
 }
 

@@ -21,7 +21,7 @@ func TestAPowerCutKeepsSyncedResults(t *testing.T) {
 		}
 	}
 	// run opens the file and adds a result. It returns what earlier runs had noted, and the new content.
-	run := func(result keyResult) (map[string]keyResult, []byte) {
+	run := func(result keyResult) (map[string]*keyResult, []byte) {
 		j, err := openJournal(path)
 		check(err)
 		check(j.note(result))
