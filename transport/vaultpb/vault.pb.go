@@ -25369,12 +25369,13 @@ type IssuerCertificate struct {
 	Sha256   string                 `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`                     // hex SHA-256 of the certificate
 	Chain    string                 `protobuf:"bytes,5,opt,name=chain,proto3" json:"chain,omitempty"`                       // PEM: the certificate and its chain
 	// The constraints in the CA certificate itself, in the format of IssueAuthorityRequest.
-	Permitted     []string `protobuf:"bytes,6,rep,name=permitted,proto3" json:"permitted,omitempty"`
-	Excluded      []string `protobuf:"bytes,7,rep,name=excluded,proto3" json:"excluded,omitempty"`
-	Usages        []string `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
-	PathLength    *uint32  `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: unlimited
-	Warning       string   `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // human-readable: the most serious problem with this version or its chain; empty: no problem
-	Imported      bool     `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                            // this version of the key was imported
+	Permitted     []string               `protobuf:"bytes,6,rep,name=permitted,proto3" json:"permitted,omitempty"`
+	Excluded      []string               `protobuf:"bytes,7,rep,name=excluded,proto3" json:"excluded,omitempty"`
+	Usages        []string               `protobuf:"bytes,8,rep,name=usages,proto3" json:"usages,omitempty"`
+	PathLength    *uint32                `protobuf:"varint,9,opt,name=path_length,json=pathLength,proto3,oneof" json:"path_length,omitempty"` // absent: unlimited
+	Warning       string                 `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`                               // human-readable: the most serious problem with this version or its chain; empty: no problem
+	Imported      bool                   `protobuf:"varint,65,opt,name=imported,proto3" json:"imported,omitempty"`                            // this version of the key was imported
+	IssuesFrom    *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=issues_from,json=issuesFrom,proto3" json:"issues_from,omitempty"`       // when the version takes over, if it only publishes its CRL so far
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -25484,6 +25485,13 @@ func (x *IssuerCertificate) GetImported() bool {
 		return x.Imported
 	}
 	return false
+}
+
+func (x *IssuerCertificate) GetIssuesFrom() *timestamppb.Timestamp {
+	if x != nil {
+		return x.IssuesFrom
+	}
+	return nil
 }
 
 // Template defines what may be issued. To allow its use, grant key.issue with the context template=NAME.
@@ -26093,8 +26101,11 @@ type SetIssuerRequest struct {
 	Url       *string                `protobuf:"bytes,3,opt,name=url,proto3,oneof" json:"url,omitempty"` // absent: unchanged; empty: stop publishing
 	Chain     string                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"`   // PEM: a certificate for a version of the key, and its chain up to the root; empty: none is added
 	// Gives or ends the standing order to renew the CA; absent: unchanged. Send it without url and chain. Needs feature level 5.
-	AutoRenew     *bool                `protobuf:"varint,5,opt,name=auto_renew,json=autoRenew,proto3,oneof" json:"auto_renew,omitempty"`
-	RenewalLife   *durationpb.Duration `protobuf:"bytes,6,opt,name=renewal_life,json=renewalLife,proto3" json:"renewal_life,omitempty"` // with auto_renew; absent: that of the present order, or of the certificate
+	AutoRenew   *bool                `protobuf:"varint,5,opt,name=auto_renew,json=autoRenew,proto3,oneof" json:"auto_renew,omitempty"`
+	RenewalLife *durationpb.Duration `protobuf:"bytes,6,opt,name=renewal_life,json=renewalLife,proto3" json:"renewal_life,omitempty"` // with auto_renew; absent: that of the present order, or of the certificate
+	// With chain: the version publishes its CRL for this long before it issues. It does not wait if no other version can issue in the
+	// meantime. Needs feature level 6.
+	PublishBefore *durationpb.Duration `protobuf:"bytes,7,opt,name=publish_before,json=publishBefore,proto3" json:"publish_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -26167,6 +26178,13 @@ func (x *SetIssuerRequest) GetAutoRenew() bool {
 func (x *SetIssuerRequest) GetRenewalLife() *durationpb.Duration {
 	if x != nil {
 		return x.RenewalLife
+	}
+	return nil
+}
+
+func (x *SetIssuerRequest) GetPublishBefore() *durationpb.Duration {
+	if x != nil {
+		return x.PublishBefore
 	}
 	return nil
 }
@@ -26292,11 +26310,12 @@ func (x *DeleteTemplateRequest) GetTemplate() string {
 }
 
 type RequestCertificateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Subject       []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"` // CN, and attributes such as O, OU, C and DC, which may repeat
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Subject        []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"`                                      // CN, and attributes such as O, OU, C and DC, which may repeat
+	InheritSubject bool                   `protobuf:"varint,3,opt,name=inherit_subject,json=inheritSubject,proto3" json:"inherit_subject,omitempty"` // derive the subject from the CA's present one, as a renewal does; a node of release 0.6 uses subject
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RequestCertificateRequest) Reset() {
@@ -26341,6 +26360,13 @@ func (x *RequestCertificateRequest) GetSubject() []*Label {
 		return x.Subject
 	}
 	return nil
+}
+
+func (x *RequestCertificateRequest) GetInheritSubject() bool {
+	if x != nil {
+		return x.InheritSubject
+	}
+	return false
 }
 
 type RequestCertificateReply struct {
@@ -26396,19 +26422,23 @@ func (x *RequestCertificateReply) GetIndex() uint64 {
 }
 
 type IssueAuthorityRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                // name of the issuer that signs
-	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                  // the issuer whose primary version is certified; equal to name for a root CA; set either this or csr
-	Csr           string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`                                  // PEM request of an external CA
-	Subject       []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and attributes such as O, OU, C and DC, which may repeat; empty: the subject of the csr
-	Life          *durationpb.Duration   `protobuf:"bytes,6,opt,name=life,proto3" json:"life,omitempty"`                                // absent: 10 years for a root CA, otherwise 3 years
-	PathLength    uint32                 `protobuf:"varint,7,opt,name=path_length,json=pathLength,proto3" json:"path_length,omitempty"` // maximum number of CA levels below it
-	Permitted     []string               `protobuf:"bytes,8,rep,name=permitted,proto3" json:"permitted,omitempty"`                      // name constraints (RFC 5280 §4.2.1.10): dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com
-	Excluded      []string               `protobuf:"bytes,9,rep,name=excluded,proto3" json:"excluded,omitempty"`
-	Usages        []string               `protobuf:"bytes,10,rep,name=usages,proto3" json:"usages,omitempty"`     // allowed usages of certificates below it: server, client, code, email; empty: any
-	Policies      []string               `protobuf:"bytes,11,rep,name=policies,proto3" json:"policies,omitempty"` // object identifiers of certificate policies
-	Uris          []string               `protobuf:"bytes,20,rep,name=uris,proto3" json:"uris,omitempty"`         // subject alternative names, such as spiffe://example.com
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	RequestId  string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name       string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                // name of the issuer that signs
+	Key        string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                  // the issuer whose primary version is certified; equal to name for a root CA; set either this or csr
+	Csr        string                 `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`                                  // PEM request of an external CA
+	Subject    []*Label               `protobuf:"bytes,5,rep,name=subject,proto3" json:"subject,omitempty"`                          // CN, and attributes such as O, OU, C and DC, which may repeat; empty: the subject of the csr
+	Life       *durationpb.Duration   `protobuf:"bytes,6,opt,name=life,proto3" json:"life,omitempty"`                                // absent: 10 years for a root CA, otherwise 3 years
+	PathLength uint32                 `protobuf:"varint,7,opt,name=path_length,json=pathLength,proto3" json:"path_length,omitempty"` // maximum number of CA levels below it
+	Permitted  []string               `protobuf:"bytes,8,rep,name=permitted,proto3" json:"permitted,omitempty"`                      // name constraints (RFC 5280 §4.2.1.10): dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com
+	Excluded   []string               `protobuf:"bytes,9,rep,name=excluded,proto3" json:"excluded,omitempty"`
+	Usages     []string               `protobuf:"bytes,10,rep,name=usages,proto3" json:"usages,omitempty"`     // allowed usages of certificates below it: server, client, code, email; empty: any
+	Policies   []string               `protobuf:"bytes,11,rep,name=policies,proto3" json:"policies,omitempty"` // object identifiers of certificate policies
+	Uris       []string               `protobuf:"bytes,20,rep,name=uris,proto3" json:"uris,omitempty"`         // subject alternative names, such as spiffe://example.com
+	// With key: the fields whose values come from that CA's present certificate, as in a renewal. They are subject, life, path_length,
+	// permitted, excluded, usages, policies and uris. A new key version gets the subject with a suffix of its own. If any field is named,
+	// the extensions that have no field are copied too. A node of release 0.6 ignores this list, and uses the fields.
+	Inherit       []string `protobuf:"bytes,21,rep,name=inherit,proto3" json:"inherit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -26523,6 +26553,13 @@ func (x *IssueAuthorityRequest) GetPolicies() []string {
 func (x *IssueAuthorityRequest) GetUris() []string {
 	if x != nil {
 		return x.Uris
+	}
+	return nil
+}
+
+func (x *IssueAuthorityRequest) GetInherit() []string {
+	if x != nil {
+		return x.Inherit
 	}
 	return nil
 }
@@ -26887,6 +26924,7 @@ type IssuedReply struct {
 	Chain         string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"`             // PEM: the issuer's certificate and its chain, the root last
 	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`
 	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	Authority     *RevokedAuthority      `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"` // after the revocation of a CA certificate; a node of release 0.6 omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -26956,6 +26994,66 @@ func (x *IssuedReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *IssuedReply) GetAuthority() *RevokedAuthority {
+	if x != nil {
+		return x.Authority
+	}
+	return nil
+}
+
+// RevokedAuthority is the CA whose certificate was revoked.
+type RevokedAuthority struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // of its key; empty: the key is not in this cluster, or the caller may not read it
+	Others        []*Issued              `protobuf:"bytes,2,rep,name=others,proto3" json:"others,omitempty"` // its certificates that are still valid, from the parents that the caller may read
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokedAuthority) Reset() {
+	*x = RevokedAuthority{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokedAuthority) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokedAuthority) ProtoMessage() {}
+
+func (x *RevokedAuthority) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokedAuthority.ProtoReflect.Descriptor instead.
+func (*RevokedAuthority) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+}
+
+func (x *RevokedAuthority) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RevokedAuthority) GetOthers() []*Issued {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
 type GetIssuedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -26966,7 +27064,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26978,7 +27076,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26991,7 +27089,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -27022,7 +27120,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27034,7 +27132,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27047,7 +27145,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -27103,7 +27201,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27115,7 +27213,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27128,7 +27226,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -27173,7 +27271,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27185,7 +27283,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27198,7 +27296,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -27270,7 +27368,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27282,7 +27380,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27295,7 +27393,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -27324,13 +27422,14 @@ type GetPublishedReply struct {
 	ContentType   string                 `protobuf:"bytes,1,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	Body          []byte                 `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // human-readable: what a bundle lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27342,7 +27441,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27355,7 +27454,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -27379,6 +27478,13 @@ func (x *GetPublishedReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *GetPublishedReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type Custodian struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -27394,7 +27500,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27406,7 +27512,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27419,7 +27525,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *Custodian) GetName() string {
@@ -27475,7 +27581,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27487,7 +27593,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27500,7 +27606,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *RosterNode) GetId() string {
@@ -27534,7 +27640,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27546,7 +27652,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27559,7 +27665,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -27595,7 +27701,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27607,7 +27713,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27620,7 +27726,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -27715,7 +27821,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27727,7 +27833,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27740,7 +27846,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -27805,7 +27911,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27817,7 +27923,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27830,7 +27936,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -27880,7 +27986,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27892,7 +27998,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27905,7 +28011,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -27946,7 +28052,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27958,7 +28064,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27971,7 +28077,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -28008,7 +28114,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28020,7 +28126,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28033,7 +28139,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -28109,7 +28215,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28121,7 +28227,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28134,7 +28240,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -28161,7 +28267,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28173,7 +28279,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28186,7 +28292,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -28215,7 +28321,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28227,7 +28333,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28240,7 +28346,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -28283,7 +28389,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28295,7 +28401,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28308,7 +28414,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -28345,7 +28451,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28357,7 +28463,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28370,7 +28476,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -28426,7 +28532,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28438,7 +28544,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28451,7 +28557,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -28522,7 +28628,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28534,7 +28640,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28547,7 +28653,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -28590,7 +28696,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28602,7 +28708,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28615,7 +28721,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -28658,7 +28764,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28670,7 +28776,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28683,7 +28789,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -28724,7 +28830,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28736,7 +28842,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28749,7 +28855,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -28778,7 +28884,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28790,7 +28896,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28803,7 +28909,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -28845,7 +28951,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28857,7 +28963,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28870,7 +28976,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -28908,7 +29014,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28920,7 +29026,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28933,7 +29039,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -28989,7 +29095,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29001,7 +29107,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29014,7 +29120,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -29050,7 +29156,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29062,7 +29168,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29075,7 +29181,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -29118,7 +29224,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29130,7 +29236,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29143,7 +29249,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -29190,7 +29296,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29202,7 +29308,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29215,7 +29321,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -29272,7 +29378,7 @@ type ApproverRequest struct {
 
 func (x *ApproverRequest) Reset() {
 	*x = ApproverRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29284,7 +29390,7 @@ func (x *ApproverRequest) String() string {
 func (*ApproverRequest) ProtoMessage() {}
 
 func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29297,7 +29403,7 @@ func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproverRequest.ProtoReflect.Descriptor instead.
 func (*ApproverRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *ApproverRequest) GetRole() string {
@@ -29332,7 +29438,7 @@ type Reappointment struct {
 
 func (x *Reappointment) Reset() {
 	*x = Reappointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29344,7 +29450,7 @@ func (x *Reappointment) String() string {
 func (*Reappointment) ProtoMessage() {}
 
 func (x *Reappointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29357,7 +29463,7 @@ func (x *Reappointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reappointment.ProtoReflect.Descriptor instead.
 func (*Reappointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *Reappointment) GetRecord() *Certificate {
@@ -29386,7 +29492,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29398,7 +29504,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29411,7 +29517,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -29456,7 +29562,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29468,7 +29574,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29481,7 +29587,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -29536,7 +29642,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29548,7 +29654,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29561,7 +29667,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -29587,7 +29693,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29599,7 +29705,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29612,7 +29718,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -29632,7 +29738,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29644,7 +29750,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29657,7 +29763,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -29684,7 +29790,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29696,7 +29802,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29709,7 +29815,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -29753,7 +29859,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29765,7 +29871,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29778,7 +29884,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
 }
 
 func (x *Ceremony) GetId() string {
@@ -29927,7 +30033,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29939,7 +30045,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29952,7 +30058,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -30003,7 +30109,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30015,7 +30121,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30028,7 +30134,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -30080,7 +30186,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30092,7 +30198,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30105,7 +30211,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -30160,7 +30266,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30172,7 +30278,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30185,7 +30291,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -30215,7 +30321,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30227,7 +30333,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30240,7 +30346,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -30290,7 +30396,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30302,7 +30408,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30315,7 +30421,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -30348,7 +30454,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30360,7 +30466,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30373,7 +30479,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -30393,7 +30499,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30405,7 +30511,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30418,7 +30524,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -30444,7 +30550,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30456,7 +30562,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30469,7 +30575,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -30491,7 +30597,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30503,7 +30609,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30516,7 +30622,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -30555,7 +30661,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30567,7 +30673,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30580,7 +30686,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
 }
 
 type GetRostersReply struct {
@@ -30598,7 +30704,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30610,7 +30716,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30623,7 +30729,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -30680,7 +30786,7 @@ type HybridKey struct {
 
 func (x *HybridKey) Reset() {
 	*x = HybridKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30692,7 +30798,7 @@ func (x *HybridKey) String() string {
 func (*HybridKey) ProtoMessage() {}
 
 func (x *HybridKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30705,7 +30811,7 @@ func (x *HybridKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
 func (*HybridKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
 }
 
 func (x *HybridKey) GetNode() string {
@@ -30738,7 +30844,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30750,7 +30856,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30763,7 +30869,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -30784,7 +30890,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30796,7 +30902,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30809,7 +30915,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -30846,7 +30952,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30858,7 +30964,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30871,7 +30977,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
 }
 
 func (x *SealMode) GetNode() string {
@@ -30917,7 +31023,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30929,7 +31035,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30942,7 +31048,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
 }
 
 func (x *NodeView) GetNode() string {
@@ -30997,7 +31103,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31009,7 +31115,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31022,7 +31128,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -31055,7 +31161,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31067,7 +31173,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31080,7 +31186,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{381}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -33546,7 +33652,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bgiven_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\agivenAt\x123\n" +
 	"\anext_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\x12\x1c\n" +
 	"\tsuccessor\x18\x06 \x01(\rR\tsuccessor\x12\x1a\n" +
-	"\bobstacle\x18\a \x01(\tR\bobstacle\"\xec\x02\n" +
+	"\bobstacle\x18\a \x01(\tR\bobstacle\"\xa9\x03\n" +
 	"\x11IssuerCertificate\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x127\n" +
@@ -33560,7 +33666,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"pathLength\x88\x01\x01\x12\x18\n" +
 	"\awarning\x18\n" +
 	" \x01(\tR\awarning\x12\x1a\n" +
-	"\bimported\x18A \x01(\bR\bimportedB\x0e\n" +
+	"\bimported\x18A \x01(\bR\bimported\x12;\n" +
+	"\vissues_from\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"issuesFromB\x0e\n" +
 	"\f_path_length\"\xd2\x02\n" +
 	"\bTemplate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -33611,7 +33719,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"auto_renew\x18\a \x01(\bR\tautoRenew\"(\n" +
 	"\x10CheckIssuerReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xeb\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xad\x02\n" +
 	"\x10SetIssuerRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -33620,7 +33728,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05chain\x18\x04 \x01(\tR\x05chain\x12\"\n" +
 	"\n" +
 	"auto_renew\x18\x05 \x01(\bH\x01R\tautoRenew\x88\x01\x01\x12<\n" +
-	"\frenewal_life\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vrenewalLifeB\x06\n" +
+	"\frenewal_life\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vrenewalLife\x12@\n" +
+	"\x0epublish_before\x18\a \x01(\v2\x19.google.protobuf.DurationR\rpublishBeforeB\x06\n" +
 	"\x04_urlB\r\n" +
 	"\v_auto_renew\"\x80\x01\n" +
 	"\x12SetTemplateRequest\x12\x1d\n" +
@@ -33632,13 +33741,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
-	"\btemplate\x18\x03 \x01(\tR\btemplate\"c\n" +
+	"\btemplate\x18\x03 \x01(\tR\btemplate\"\x8c\x01\n" +
 	"\x19RequestCertificateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
-	"\asubject\x18\x02 \x03(\v2\x18.conclave.vault.v1.LabelR\asubject\"A\n" +
+	"\asubject\x18\x02 \x03(\v2\x18.conclave.vault.v1.LabelR\asubject\x12'\n" +
+	"\x0finherit_subject\x18\x03 \x01(\bR\x0einheritSubject\"A\n" +
 	"\x17RequestCertificateReply\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\tR\x03csr\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xf4\x02\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x8e\x03\n" +
 	"\x15IssueAuthorityRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -33654,7 +33764,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06usages\x18\n" +
 	" \x03(\tR\x06usages\x12\x1a\n" +
 	"\bpolicies\x18\v \x03(\tR\bpolicies\x12\x12\n" +
-	"\x04uris\x18\x14 \x03(\tR\x04uris\"\xe4\x01\n" +
+	"\x04uris\x18\x14 \x03(\tR\x04uris\x12\x18\n" +
+	"\ainherit\x18\x15 \x03(\tR\ainherit\"\xe4\x01\n" +
 	"\x10IssueX509Request\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -33689,13 +33800,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\taudiences\x18\x04 \x03(\tR\taudiences\x127\n" +
 	"\tnot_after\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x14\n" +
-	"\x05index\x18\a \x01(\x04R\x05index\"\xa8\x01\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"\xeb\x01\n" +
 	"\vIssuedReply\x121\n" +
 	"\x06issued\x18\x01 \x01(\v2\x19.conclave.vault.v1.IssuedR\x06issued\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12\x14\n" +
 	"\x05chain\x18\x03 \x01(\tR\x05chain\x12\x18\n" +
 	"\awarning\x18\x04 \x01(\tR\awarning\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\">\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\x12A\n" +
+	"\tauthority\x18\x06 \x01(\v2#.conclave.vault.v1.RevokedAuthorityR\tauthority\"Y\n" +
+	"\x10RevokedAuthority\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
+	"\x06others\x18\x02 \x03(\v2\x19.conclave.vault.v1.IssuedR\x06others\">\n" +
 	"\x10GetIssuedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\tR\x06serial\"\xcf\x01\n" +
@@ -33725,11 +33840,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x13GetPublishedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
-	"\x05query\x18\x03 \x01(\fR\x05query\"`\n" +
+	"\x05query\x18\x03 \x01(\fR\x05query\"|\n" +
 	"\x11GetPublishedReply\x12!\n" +
 	"\fcontent_type\x18\x01 \x01(\tR\vcontentType\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xb6\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xb6\x01\n" +
 	"\tCustodian\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\trecipient\x18\x02 \x01(\tR\trecipient\x12\x1f\n" +
@@ -34296,7 +34412,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 388)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 389)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -34621,114 +34737,115 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*IssueJWTRequest)(nil),             // 320: conclave.vault.v1.IssueJWTRequest
 	(*IssueJWTReply)(nil),               // 321: conclave.vault.v1.IssueJWTReply
 	(*IssuedReply)(nil),                 // 322: conclave.vault.v1.IssuedReply
-	(*GetIssuedRequest)(nil),            // 323: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 324: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 325: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 326: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 327: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 328: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 329: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 330: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 331: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 332: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 333: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 334: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 335: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 336: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 337: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 338: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 339: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 340: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 341: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 342: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 343: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 344: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 345: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 346: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 347: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 348: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 349: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 350: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 351: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 352: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 353: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 354: conclave.vault.v1.StartAppointmentRequest
-	(*ApproverRequest)(nil),             // 355: conclave.vault.v1.ApproverRequest
-	(*Reappointment)(nil),               // 356: conclave.vault.v1.Reappointment
-	(*SignAppointmentRequest)(nil),      // 357: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 358: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 359: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 360: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 361: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 362: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 363: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 364: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 365: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 366: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 367: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 368: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 369: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 370: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 371: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 372: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 373: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 374: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 375: conclave.vault.v1.GetRostersReply
-	(*HybridKey)(nil),                   // 376: conclave.vault.v1.HybridKey
-	(*GetViewsRequest)(nil),             // 377: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 378: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 379: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 380: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 381: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 382: conclave.vault.v1.Master
-	nil,                                 // 383: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 384: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 385: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 386: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 387: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 388: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 389: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 390: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 391: google.protobuf.Duration
+	(*RevokedAuthority)(nil),            // 323: conclave.vault.v1.RevokedAuthority
+	(*GetIssuedRequest)(nil),            // 324: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 325: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 326: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 327: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 328: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 329: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 330: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 331: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 332: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 333: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 334: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 335: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 336: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 337: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 338: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 339: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 340: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 341: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 342: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 343: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 344: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 345: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 346: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 347: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 348: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 349: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 350: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 351: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 352: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 353: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 354: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 355: conclave.vault.v1.StartAppointmentRequest
+	(*ApproverRequest)(nil),             // 356: conclave.vault.v1.ApproverRequest
+	(*Reappointment)(nil),               // 357: conclave.vault.v1.Reappointment
+	(*SignAppointmentRequest)(nil),      // 358: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 359: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 360: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 361: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 362: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 363: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 364: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 365: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 366: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 367: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 368: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 369: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 370: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 371: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 372: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 373: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 374: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 375: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 376: conclave.vault.v1.GetRostersReply
+	(*HybridKey)(nil),                   // 377: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 378: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 379: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 380: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 381: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 382: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 383: conclave.vault.v1.Master
+	nil,                                 // 384: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 385: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 386: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 387: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 388: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 389: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 390: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 391: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 392: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	390, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	391, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	391, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	390, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	392, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	391, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	390, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	391, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	391, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	392, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	61,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	390, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	390, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	390, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	390, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	390, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	391, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	391, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	391, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	391, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	390, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	391, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	61,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	390, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	390, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	391, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	391, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	390, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	391, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	390, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	390, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	391, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	391, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	391, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	391, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	392, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	392, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -34737,101 +34854,101 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	390, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	391, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	391, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	392, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	390, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	391, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	391, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	392, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	61,  // 51: conclave.vault.v1.SignOffReply.key:type_name -> conclave.vault.v1.Key
 	75,  // 52: conclave.vault.v1.SignOffReply.needs:type_name -> conclave.vault.v1.Approval
 	45,  // 53: conclave.vault.v1.SignOffReply.skipped:type_name -> conclave.vault.v1.SkippedVersion
 	46,  // 54: conclave.vault.v1.SignOffReply.destructions:type_name -> conclave.vault.v1.AutoDestruction
-	390, // 55: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
-	390, // 56: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
-	390, // 57: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
-	390, // 58: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
-	390, // 59: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
-	390, // 60: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
+	391, // 55: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
+	391, // 56: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
+	391, // 57: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
+	391, // 58: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
+	391, // 59: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
+	391, // 60: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
 	75,  // 61: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	61,  // 62: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	391, // 63: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
-	391, // 64: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
+	392, // 63: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
+	392, // 64: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
 	52,  // 65: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
 	54,  // 66: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
-	390, // 67: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
-	390, // 68: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
+	391, // 67: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
+	391, // 68: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
 	55,  // 69: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
-	390, // 70: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
+	391, // 70: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
 	9,   // 71: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
 	56,  // 72: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
 	54,  // 73: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
 	53,  // 74: conclave.vault.v1.VersionDependants.remainder:type_name -> conclave.vault.v1.VersionRemainder
 	48,  // 75: conclave.vault.v1.VersionDependants.finish:type_name -> conclave.vault.v1.VersionFinish
-	390, // 76: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
-	390, // 77: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
-	390, // 78: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
-	390, // 79: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
-	390, // 80: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
-	390, // 81: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
-	390, // 82: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
-	383, // 83: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	391, // 76: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
+	391, // 77: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
+	391, // 78: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
+	391, // 79: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
+	391, // 80: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	391, // 81: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	391, // 82: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
+	384, // 83: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	61,  // 84: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	60,  // 85: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 86: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	390, // 87: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	391, // 87: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	64,  // 88: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	86,  // 89: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	41,  // 90: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	66,  // 91: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	390, // 92: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	391, // 93: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	390, // 94: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	391, // 92: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	392, // 93: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	391, // 94: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	17,  // 95: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
 	9,   // 96: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
 	63,  // 97: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
 	62,  // 98: conclave.vault.v1.Key.steps:type_name -> conclave.vault.v1.KeyStep
-	390, // 99: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
-	390, // 100: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	390, // 101: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	390, // 102: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	390, // 103: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	390, // 104: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	390, // 105: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	390, // 106: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	390, // 107: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	390, // 108: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	391, // 99: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
+	391, // 100: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	391, // 101: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	391, // 102: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	391, // 103: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	391, // 104: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	391, // 105: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	391, // 106: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	391, // 107: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	391, // 108: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	71,  // 109: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	390, // 110: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	390, // 111: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	390, // 112: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	390, // 113: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	391, // 110: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	391, // 111: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	391, // 112: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	391, // 113: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
 	48,  // 114: conclave.vault.v1.KeyVersion.finish:type_name -> conclave.vault.v1.VersionFinish
-	391, // 115: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	392, // 115: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	65,  // 116: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	67,  // 117: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	390, // 118: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	390, // 119: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	391, // 118: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	391, // 119: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	65,  // 120: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	390, // 121: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	390, // 122: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	391, // 121: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	391, // 122: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	72,  // 123: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	390, // 124: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	391, // 125: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	391, // 126: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	391, // 127: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	391, // 124: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	392, // 125: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	392, // 126: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	392, // 127: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	74,  // 128: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	391, // 129: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	392, // 129: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	75,  // 130: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	391, // 131: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	390, // 132: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	391, // 133: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	391, // 134: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	391, // 135: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
-	391, // 136: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
-	391, // 137: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
-	391, // 138: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
-	391, // 139: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	392, // 131: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	391, // 132: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	392, // 133: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	392, // 134: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	392, // 135: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	392, // 136: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
+	392, // 137: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
+	392, // 138: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
+	392, // 139: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	73,  // 140: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	73,  // 141: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	73,  // 142: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -34840,7 +34957,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	85,  // 145: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	85,  // 146: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	87,  // 147: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	390, // 148: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	391, // 148: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	92,  // 149: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	93,  // 150: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	95,  // 151: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -34866,144 +34983,144 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	115, // 171: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	117, // 172: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	119, // 173: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	384, // 174: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	385, // 175: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	385, // 174: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	386, // 175: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	102, // 176: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	386, // 177: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	387, // 177: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	102, // 178: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	387, // 179: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	388, // 179: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	102, // 180: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	388, // 181: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	389, // 181: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	102, // 182: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
 	128, // 183: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	390, // 184: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	390, // 185: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	337, // 186: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	341, // 187: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	391, // 184: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	391, // 185: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	338, // 186: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	342, // 187: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	87,  // 188: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	125, // 189: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	391, // 190: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	391, // 191: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	391, // 192: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	390, // 193: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
-	391, // 194: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
+	392, // 190: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	392, // 191: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	392, // 192: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	391, // 193: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	392, // 194: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
 	124, // 195: conclave.vault.v1.ListCalendarReply.items:type_name -> conclave.vault.v1.CalendarEntry
-	390, // 196: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
-	390, // 197: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
-	390, // 198: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	391, // 196: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
+	391, // 197: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
+	391, // 198: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	126, // 199: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	390, // 200: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	391, // 200: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
 	132, // 201: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	391, // 202: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	390, // 203: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	392, // 202: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	391, // 203: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
 	131, // 204: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
 	130, // 205: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
 	129, // 206: conclave.vault.v1.NodeStatus.host_checks:type_name -> conclave.vault.v1.HostCheck
-	391, // 207: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
-	391, // 208: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	390, // 209: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	391, // 210: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	390, // 211: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	390, // 212: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	392, // 207: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
+	392, // 208: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	391, // 209: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	392, // 210: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	391, // 211: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	391, // 212: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	139, // 213: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	390, // 214: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	391, // 214: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	141, // 215: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	140, // 216: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	391, // 217: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	390, // 218: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	391, // 219: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	392, // 217: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	391, // 218: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	392, // 219: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	159, // 220: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	390, // 221: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	391, // 221: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	159, // 222: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	391, // 223: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	391, // 224: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	392, // 223: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	392, // 224: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	158, // 225: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	158, // 226: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	390, // 227: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	390, // 228: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	390, // 229: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	391, // 230: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	390, // 231: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	390, // 232: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	390, // 233: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	391, // 234: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	391, // 227: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	391, // 228: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 229: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	392, // 230: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	391, // 231: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	391, // 232: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	391, // 233: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	392, // 234: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	161, // 235: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	222, // 236: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	390, // 237: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	391, // 237: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	160, // 238: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	160, // 239: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 240: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 241: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	391, // 242: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	390, // 243: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	390, // 244: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	390, // 245: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	392, // 242: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	391, // 243: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	391, // 244: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	391, // 245: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	172, // 246: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	172, // 247: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	390, // 248: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	391, // 248: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	172, // 249: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	176, // 250: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	391, // 251: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	392, // 251: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	183, // 252: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	390, // 253: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	389, // 254: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	391, // 253: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	390, // 254: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	188, // 255: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	390, // 256: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	391, // 256: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	173, // 257: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	81,  // 258: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	40,  // 259: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	197, // 260: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	75,  // 261: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	250, // 262: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	390, // 263: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	391, // 263: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
 	55,  // 264: conclave.vault.v1.ReplayUsesReply.gaps:type_name -> conclave.vault.v1.RecordGap
-	390, // 265: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	391, // 265: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	193, // 266: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	197, // 267: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	250, // 268: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	188, // 269: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	390, // 270: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	391, // 270: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
 	196, // 271: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	390, // 272: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	391, // 272: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	75,  // 273: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	201, // 274: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	206, // 275: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	206, // 276: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	390, // 277: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 277: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	207, // 278: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	208, // 279: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	390, // 280: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	391, // 281: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
-	390, // 282: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	391, // 280: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	392, // 281: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
+	391, // 282: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	209, // 283: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	390, // 284: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	391, // 284: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
 	210, // 285: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
 	209, // 286: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
 	221, // 287: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	390, // 288: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	391, // 288: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 289: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	391, // 290: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	390, // 291: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	392, // 290: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	391, // 291: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	158, // 292: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	229, // 293: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	390, // 294: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	390, // 295: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	391, // 294: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	391, // 295: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	158, // 296: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	390, // 297: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	391, // 297: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	244, // 298: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	241, // 299: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	390, // 300: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	390, // 301: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	391, // 300: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	391, // 301: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	244, // 302: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	241, // 303: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	390, // 304: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	391, // 304: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	247, // 305: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	390, // 306: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	390, // 307: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	391, // 306: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	391, // 307: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	251, // 308: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	250, // 309: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	390, // 310: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	390, // 311: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	391, // 310: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	391, // 311: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	254, // 312: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	241, // 313: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	241, // 314: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -35011,7 +35128,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	261, // 316: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	256, // 317: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	261, // 318: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	391, // 319: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	392, // 319: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
 	263, // 320: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
 	264, // 321: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
 	265, // 322: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
@@ -35029,450 +35146,454 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	262, // 334: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
 	284, // 335: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
 	286, // 336: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	391, // 337: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	392, // 337: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
 	287, // 338: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
 	288, // 339: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	390, // 340: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	391, // 340: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
 	292, // 341: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
 	292, // 342: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	390, // 343: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 343: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
 	271, // 344: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	390, // 345: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 345: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
 	297, // 346: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
 	300, // 347: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
 	241, // 348: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	390, // 349: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	391, // 349: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
 	299, // 350: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
 	298, // 351: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
 	298, // 352: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
 	299, // 353: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	390, // 354: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
-	390, // 355: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	391, // 354: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 355: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
 	303, // 356: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	304, // 357: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	390, // 358: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	391, // 358: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
 	302, // 359: conclave.vault.v1.Issuer.auto_renew:type_name -> conclave.vault.v1.IssuerRenewal
-	391, // 360: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
-	390, // 361: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
-	390, // 362: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
-	390, // 363: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	2,   // 364: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	391, // 365: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	391, // 366: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	390, // 367: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	390, // 368: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	390, // 369: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	301, // 370: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	301, // 371: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	317, // 372: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	391, // 373: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
-	304, // 374: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 375: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 376: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	391, // 377: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	391, // 378: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	391, // 379: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	391, // 380: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	390, // 381: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	305, // 382: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	391, // 383: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	305, // 384: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	329, // 385: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	330, // 386: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	331, // 387: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	391, // 388: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	329, // 389: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	391, // 390: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	337, // 391: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	390, // 392: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	390, // 393: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	329, // 394: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	391, // 395: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	347, // 396: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	350, // 397: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	363, // 398: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	332, // 399: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	391, // 400: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	355, // 401: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
-	159, // 402: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
-	159, // 403: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	331, // 404: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	356, // 405: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
-	363, // 406: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	363, // 407: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	390, // 408: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	390, // 409: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	390, // 410: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	332, // 411: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	364, // 412: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	365, // 413: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	366, // 414: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	368, // 415: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	358, // 416: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	390, // 417: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	367, // 418: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	390, // 419: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	369, // 420: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	369, // 421: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	332, // 422: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	382, // 423: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	330, // 424: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	376, // 425: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	380, // 426: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	379, // 427: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	381, // 428: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	330, // 429: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	337, // 430: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	341, // 431: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	390, // 432: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	390, // 433: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 434: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 435: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	57,  // 436: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 437: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 438: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 439: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 440: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 441: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	50,  // 442: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
-	43,  // 443: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
-	47,  // 444: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
-	88,  // 445: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	68,  // 446: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	69,  // 447: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 448: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 449: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 450: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 451: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 452: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 453: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 454: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 455: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	76,  // 456: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	77,  // 457: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	79,  // 458: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	81,  // 459: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	82,  // 460: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	83,  // 461: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	95,  // 462: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	97,  // 463: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	99,  // 464: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	101, // 465: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	103, // 466: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	105, // 467: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	109, // 468: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	107, // 469: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	114, // 470: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	111, // 471: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	112, // 472: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	116, // 473: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	118, // 474: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	90,  // 475: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	90,  // 476: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 477: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 478: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 479: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 480: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 481: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 482: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 483: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 484: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 485: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 486: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 487: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 488: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 489: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	120, // 490: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	122, // 491: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
-	127, // 492: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	137, // 493: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	142, // 494: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	144, // 495: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	149, // 496: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	150, // 497: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	152, // 498: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	153, // 499: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	154, // 500: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	156, // 501: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	162, // 502: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	163, // 503: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	164, // 504: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	165, // 505: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	146, // 506: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	147, // 507: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	171, // 508: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	167, // 509: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	133, // 510: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	169, // 511: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	135, // 512: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	173, // 513: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	174, // 514: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	174, // 515: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	178, // 516: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	179, // 517: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	180, // 518: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	181, // 519: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	184, // 520: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	186, // 521: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	189, // 522: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	191, // 523: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	194, // 524: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	198, // 525: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	199, // 526: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	202, // 527: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	204, // 528: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	216, // 529: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	217, // 530: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	211, // 531: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	213, // 532: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	214, // 533: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	215, // 534: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	218, // 535: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	218, // 536: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	219, // 537: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	223, // 538: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	231, // 539: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	225, // 540: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	232, // 541: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	227, // 542: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	234, // 543: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	230, // 544: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	236, // 545: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	238, // 546: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	306, // 547: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	308, // 548: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	312, // 549: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	310, // 550: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	313, // 551: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	314, // 552: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	315, // 553: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	317, // 554: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	318, // 555: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	319, // 556: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	320, // 557: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	323, // 558: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	324, // 559: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	326, // 560: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	327, // 561: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	272, // 562: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	274, // 563: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	275, // 564: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	277, // 565: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	279, // 566: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	281, // 567: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	282, // 568: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	280, // 569: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	285, // 570: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	289, // 571: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	291, // 572: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	291, // 573: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	295, // 574: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	242, // 575: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	245, // 576: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	252, // 577: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	255, // 578: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	257, // 579: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	259, // 580: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	239, // 581: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	248, // 582: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	370, // 583: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	372, // 584: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	342, // 585: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	343, // 586: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	344, // 587: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	345, // 588: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	346, // 589: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	348, // 590: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	351, // 591: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	352, // 592: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	353, // 593: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	354, // 594: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	357, // 595: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	333, // 596: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	334, // 597: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	335, // 598: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	340, // 599: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	359, // 600: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	360, // 601: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	338, // 602: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	374, // 603: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	377, // 604: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	59,  // 605: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	59,  // 606: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	58,  // 607: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 608: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	243, // 609: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	59,  // 610: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	59,  // 611: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	49,  // 612: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	51,  // 613: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
-	44,  // 614: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
-	59,  // 615: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
-	89,  // 616: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	59,  // 617: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	70,  // 618: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	59,  // 619: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	59,  // 620: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 621: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	59,  // 622: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 623: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 624: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 625: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	70,  // 626: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	78,  // 627: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	78,  // 628: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	80,  // 629: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	78,  // 630: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	70,  // 631: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	84,  // 632: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	96,  // 633: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	98,  // 634: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	100, // 635: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	98,  // 636: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	104, // 637: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	106, // 638: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	110, // 639: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	108, // 640: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	115, // 641: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	113, // 642: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	113, // 643: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	117, // 644: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	119, // 645: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	91,  // 646: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	91,  // 647: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 648: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 649: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 650: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 651: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 652: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 653: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 654: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 655: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 656: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 657: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 658: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 659: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 660: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	121, // 661: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	123, // 662: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
-	70,  // 663: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	138, // 664: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	143, // 665: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	145, // 666: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	70,  // 667: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	151, // 668: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	155, // 669: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	155, // 670: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	155, // 671: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	157, // 672: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	70,  // 673: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	70,  // 674: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	70,  // 675: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	166, // 676: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	148, // 677: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	148, // 678: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	70,  // 679: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	168, // 680: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	134, // 681: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	170, // 682: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	136, // 683: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	175, // 684: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	175, // 685: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	177, // 686: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	70,  // 687: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	70,  // 688: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	70,  // 689: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	182, // 690: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	185, // 691: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	187, // 692: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	190, // 693: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	192, // 694: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	195, // 695: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	70,  // 696: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	200, // 697: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	203, // 698: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	205, // 699: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	205, // 700: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	205, // 701: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	212, // 702: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	70,  // 703: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	70,  // 704: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	70,  // 705: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	70,  // 706: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	70,  // 707: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	220, // 708: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	224, // 709: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	233, // 710: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	226, // 711: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	233, // 712: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	228, // 713: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	235, // 714: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	70,  // 715: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	237, // 716: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	70,  // 717: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	307, // 718: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	309, // 719: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	307, // 720: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	311, // 721: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	307, // 722: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	307, // 723: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	316, // 724: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	322, // 725: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	322, // 726: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	322, // 727: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	321, // 728: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	322, // 729: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	325, // 730: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	322, // 731: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	328, // 732: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	273, // 733: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	273, // 734: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	276, // 735: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	278, // 736: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	273, // 737: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	283, // 738: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	283, // 739: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	273, // 740: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	273, // 741: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	290, // 742: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	293, // 743: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	294, // 744: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	296, // 745: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	243, // 746: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	246, // 747: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	253, // 748: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	256, // 749: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	258, // 750: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	260, // 751: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	240, // 752: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	249, // 753: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	371, // 754: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	373, // 755: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	362, // 756: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 757: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 758: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 759: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 760: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	349, // 761: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	362, // 762: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 763: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 764: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 765: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 766: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 767: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	362, // 768: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	336, // 769: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	375, // 770: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	362, // 771: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	361, // 772: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	339, // 773: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	375, // 774: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	378, // 775: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	605, // [605:776] is the sub-list for method output_type
-	434, // [434:605] is the sub-list for method input_type
-	434, // [434:434] is the sub-list for extension type_name
-	434, // [434:434] is the sub-list for extension extendee
-	0,   // [0:434] is the sub-list for field type_name
+	392, // 360: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
+	391, // 361: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
+	391, // 362: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
+	391, // 363: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	391, // 364: conclave.vault.v1.IssuerCertificate.issues_from:type_name -> google.protobuf.Timestamp
+	2,   // 365: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	392, // 366: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	392, // 367: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	391, // 368: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	391, // 369: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	391, // 370: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	301, // 371: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	301, // 372: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	317, // 373: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	392, // 374: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
+	392, // 375: conclave.vault.v1.SetIssuerRequest.publish_before:type_name -> google.protobuf.Duration
+	304, // 376: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 377: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 378: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	392, // 379: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	392, // 380: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	392, // 381: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	392, // 382: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	391, // 383: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	305, // 384: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	323, // 385: conclave.vault.v1.IssuedReply.authority:type_name -> conclave.vault.v1.RevokedAuthority
+	305, // 386: conclave.vault.v1.RevokedAuthority.others:type_name -> conclave.vault.v1.Issued
+	392, // 387: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	305, // 388: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	330, // 389: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	331, // 390: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	332, // 391: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	392, // 392: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	330, // 393: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	392, // 394: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	338, // 395: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	391, // 396: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	391, // 397: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	330, // 398: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	392, // 399: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	348, // 400: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	351, // 401: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	364, // 402: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	333, // 403: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	392, // 404: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	356, // 405: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
+	159, // 406: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
+	159, // 407: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	332, // 408: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	357, // 409: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
+	364, // 410: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	364, // 411: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	391, // 412: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	391, // 413: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	391, // 414: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	333, // 415: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	365, // 416: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	366, // 417: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	367, // 418: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	369, // 419: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	359, // 420: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	391, // 421: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	368, // 422: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	391, // 423: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	370, // 424: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	370, // 425: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	333, // 426: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	383, // 427: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	331, // 428: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	377, // 429: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	381, // 430: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	380, // 431: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	382, // 432: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	331, // 433: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	338, // 434: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	342, // 435: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	391, // 436: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	391, // 437: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 438: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 439: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	57,  // 440: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 441: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 442: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 443: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 444: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 445: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	50,  // 446: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
+	43,  // 447: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
+	47,  // 448: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
+	88,  // 449: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	68,  // 450: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	69,  // 451: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 452: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 453: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 454: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 455: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 456: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 457: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 458: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 459: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	76,  // 460: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	77,  // 461: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	79,  // 462: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	81,  // 463: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	82,  // 464: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	83,  // 465: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	95,  // 466: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	97,  // 467: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	99,  // 468: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	101, // 469: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	103, // 470: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	105, // 471: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	109, // 472: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	107, // 473: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	114, // 474: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	111, // 475: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	112, // 476: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	116, // 477: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	118, // 478: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	90,  // 479: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	90,  // 480: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 481: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 482: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 483: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 484: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 485: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 486: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 487: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 488: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 489: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 490: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 491: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 492: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 493: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	120, // 494: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	122, // 495: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
+	127, // 496: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	137, // 497: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	142, // 498: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	144, // 499: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	149, // 500: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	150, // 501: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	152, // 502: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	153, // 503: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	154, // 504: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	156, // 505: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	162, // 506: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	163, // 507: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	164, // 508: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	165, // 509: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	146, // 510: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	147, // 511: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	171, // 512: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	167, // 513: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	133, // 514: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	169, // 515: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	135, // 516: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	173, // 517: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	174, // 518: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	174, // 519: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	178, // 520: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	179, // 521: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	180, // 522: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	181, // 523: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	184, // 524: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	186, // 525: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	189, // 526: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	191, // 527: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	194, // 528: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	198, // 529: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	199, // 530: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	202, // 531: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	204, // 532: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	216, // 533: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	217, // 534: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	211, // 535: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	213, // 536: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	214, // 537: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	215, // 538: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	218, // 539: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	218, // 540: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	219, // 541: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	223, // 542: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	231, // 543: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	225, // 544: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	232, // 545: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	227, // 546: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	234, // 547: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	230, // 548: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	236, // 549: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	238, // 550: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	306, // 551: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	308, // 552: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	312, // 553: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	310, // 554: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	313, // 555: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	314, // 556: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	315, // 557: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	317, // 558: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	318, // 559: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	319, // 560: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	320, // 561: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	324, // 562: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	325, // 563: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	327, // 564: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	328, // 565: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	272, // 566: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	274, // 567: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	275, // 568: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	277, // 569: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	279, // 570: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	281, // 571: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	282, // 572: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	280, // 573: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	285, // 574: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	289, // 575: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	291, // 576: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	291, // 577: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	295, // 578: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	242, // 579: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	245, // 580: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	252, // 581: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	255, // 582: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	257, // 583: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	259, // 584: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	239, // 585: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	248, // 586: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	371, // 587: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	373, // 588: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	343, // 589: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	344, // 590: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	345, // 591: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	346, // 592: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	347, // 593: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	349, // 594: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	352, // 595: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	353, // 596: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	354, // 597: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	355, // 598: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	358, // 599: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	334, // 600: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	335, // 601: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	336, // 602: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	341, // 603: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	360, // 604: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	361, // 605: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	339, // 606: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	375, // 607: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	378, // 608: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	59,  // 609: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	59,  // 610: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	58,  // 611: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 612: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	243, // 613: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	59,  // 614: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	59,  // 615: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	49,  // 616: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	51,  // 617: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
+	44,  // 618: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
+	59,  // 619: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
+	89,  // 620: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	59,  // 621: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	70,  // 622: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	59,  // 623: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	59,  // 624: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 625: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	59,  // 626: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 627: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 628: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 629: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	70,  // 630: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	78,  // 631: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	78,  // 632: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	80,  // 633: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	78,  // 634: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	70,  // 635: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	84,  // 636: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	96,  // 637: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	98,  // 638: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	100, // 639: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	98,  // 640: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	104, // 641: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	106, // 642: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	110, // 643: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	108, // 644: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	115, // 645: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	113, // 646: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	113, // 647: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	117, // 648: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	119, // 649: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	91,  // 650: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	91,  // 651: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 652: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 653: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 654: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 655: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 656: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 657: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 658: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 659: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 660: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 661: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 662: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 663: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 664: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	121, // 665: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	123, // 666: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
+	70,  // 667: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	138, // 668: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	143, // 669: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	145, // 670: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	70,  // 671: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	151, // 672: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	155, // 673: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	155, // 674: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	155, // 675: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	157, // 676: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	70,  // 677: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	70,  // 678: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	70,  // 679: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	166, // 680: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	148, // 681: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	148, // 682: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	70,  // 683: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	168, // 684: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	134, // 685: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	170, // 686: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	136, // 687: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	175, // 688: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	175, // 689: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	177, // 690: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	70,  // 691: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	70,  // 692: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	70,  // 693: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	182, // 694: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	185, // 695: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	187, // 696: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	190, // 697: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	192, // 698: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	195, // 699: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	70,  // 700: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	200, // 701: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	203, // 702: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	205, // 703: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	205, // 704: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	205, // 705: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	212, // 706: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	70,  // 707: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	70,  // 708: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	70,  // 709: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	70,  // 710: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	70,  // 711: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	220, // 712: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	224, // 713: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	233, // 714: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	226, // 715: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	233, // 716: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	228, // 717: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	235, // 718: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	70,  // 719: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	237, // 720: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	70,  // 721: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	307, // 722: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	309, // 723: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	307, // 724: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	311, // 725: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	307, // 726: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	307, // 727: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	316, // 728: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	322, // 729: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	322, // 730: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	322, // 731: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	321, // 732: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	322, // 733: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	326, // 734: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	322, // 735: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	329, // 736: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	273, // 737: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	273, // 738: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	276, // 739: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	278, // 740: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	273, // 741: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	283, // 742: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	283, // 743: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	273, // 744: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	273, // 745: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	290, // 746: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	293, // 747: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	294, // 748: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	296, // 749: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	243, // 750: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	246, // 751: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	253, // 752: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	256, // 753: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	258, // 754: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	260, // 755: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	240, // 756: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	249, // 757: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	372, // 758: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	374, // 759: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	363, // 760: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 761: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 762: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 763: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 764: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	350, // 765: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	363, // 766: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 767: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 768: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 769: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 770: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 771: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	363, // 772: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	337, // 773: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	376, // 774: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	363, // 775: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	362, // 776: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	340, // 777: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	376, // 778: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	379, // 779: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	609, // [609:780] is the sub-list for method output_type
+	438, // [438:609] is the sub-list for method input_type
+	438, // [438:438] is the sub-list for extension type_name
+	438, // [438:438] is the sub-list for extension extendee
+	0,   // [0:438] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -35526,7 +35647,7 @@ func file_transport_vaultpb_vault_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   388,
+			NumMessages:   389,
 			NumExtensions: 0,
 			NumServices:   12,
 		},
