@@ -54,6 +54,8 @@ const (
 	endCeremony   Action = "ceremony.done"
 	abortCeremony Action = "ceremony.abort"
 	actionHold    Action = "key.hold"
+
+	actionSetPrimary Action = "key.set-primary"
 )
 
 // ActionGrant is what it takes to give somebody a right, by a grant or by the label users.
@@ -315,6 +317,8 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 		Administrators, Officers | Level5, "update", 0, 262, SetRenewal{}},
 	{ActionEndRenewal, "end the standing order to renew an intermediate CA",
 		Administrators, Restricts | Rescues | Officers | Level5, "", 0, 263, EndRenewal{}},
+	{actionStopIssuing, "record that a revoked CA issues no more under the certificates that it has",
+		Leaders, Restricts | Level6 | addsNoAccess, "", 0, 264, StopIssuing{}},
 	{"key.set-template", "set a template, which defines what a key may issue",
 		Administrators, Restricts | Officers, "update", 0, 133, SetTemplate{}},
 	{"key.delete-template", "delete a template", Administrators, Restricts | Rescues | Officers, "", 0, 134, DeleteTemplate{}},
@@ -363,7 +367,7 @@ var deeds = [...]Deed{ // action, what it does, who may, traits, approval, use, 
 	{actionKeep, "record that a version is kept, because it was seen to be needed", ByItself, Level6 | addsNoAccess, "", 0, 0, nil},
 	{actionHold, "record that a key, or its destruction, is held because the cluster lost its latest entries or the version is in use",
 		ByItself, ofEpoch, "", 0, 0, nil},
-	{"key.set-primary", "record that another version has become the primary one", ByItself, 0, "", 0, 0, nil},
+	{actionSetPrimary, "record that another version has become the primary one", ByItself, 0, "", 0, 0, nil},
 	{"key.end-processing", "record that the recipient period of a version has ended", ByItself, addsNoAccess, "", 0, 0, nil},
 	{"key.destroying", "record that a destruction has begun", ByItself, addsNoAccess, "", 0, 0, nil},
 	{"key.destroyed", "record that a destruction is complete: every node has erased the version",

@@ -215,6 +215,9 @@ func TestEveryCommandIsDecided(t *testing.T) {
 			l.restored = withTangMachine(t, "10.1.0.0/16", "10.2.0.0/16")
 			l.restored.raiseTo(3)
 		}
+		if _, stop := c.(fsm.StopIssuing); stop {
+			l.restored = newGenerations(t).stage
+		}
 		if _, ordered := c.(fsm.EndRenewal); ordered {
 			l.restored = newRenewing(t).stage
 		}
@@ -270,6 +273,7 @@ var takenAgain = map[fsm.Action]fsm.Command{
 
 	fsm.ActionWithdrawSignOff: fsm.WithdrawSignOff{Name: "k"},
 	fsm.ActionEndRenewal:      fsm.EndRenewal{Key: "k"},
+	"key.stop-issuing":        fsm.StopIssuing{Key: "k", At: opening.Add(aDay)},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 

@@ -29,7 +29,7 @@
 //	classes                classes, classcommands, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
-//	issuers                issuer, issued
+//	issuers                issuer, issued, issuerstop, issuerswitch
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,
 //	                       spends, walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop,
 //	                       allowances, amount, addresslists, addresslistcommands, walletagain, walletdestination, walletdifference,

@@ -81,6 +81,9 @@ func (c ExecuteDue) changeKey(x *execution) error {
 		return nil
 	case c.postpone(x, k):
 		return nil
+	case c.Kind == DueActivate && k.VersionRecord(c.Version).waitsToIssue():
+		k.takeOver(x, c.Due)
+		return nil
 	case c.Kind == DueWithdraw:
 		return k.withdraw(x, c.Version)
 	case c.Kind == DueRetire:
@@ -157,6 +160,9 @@ func (c ExecuteDue) rotate(x *execution, k Key, detail string) error {
 
 // afterDate returns v when a date of it has come.
 func (v KeyVersion) afterDate(kind DueKind, index uint64, now Time) KeyVersion {
+	if kind == DueActivate && v.waitsToIssue() {
+		return v.doneWaiting()
+	}
 	v = v.stillSuspended()
 	v.ChangedAt, v.ChangedIndex = now, index
 	switch kind {

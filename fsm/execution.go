@@ -136,6 +136,16 @@ func (x *execution) admissibleCredential() error {
 	return nil
 }
 
+// emitWith emits the event of a restriction that follows from the entry, with the command by which a restore replays it.
+func (x *execution) emitWith(c Command, e Event) {
+	x.command = must(EncodeCommand(c))
+	x.state.restriction = x.index
+	e.Action = ActionOf(c)
+	e.Command = x.command
+	x.emit(e)
+	x.command = nil
+}
+
 // emit appends an event to the lifecycle log. What is common to all is filled in here; the action too, unless the event is of something that follows from it.
 func (x *execution) emit(e Event) {
 	e.Leaf, e.Index, e.Time = x.state.tree.size, x.index, x.state.now

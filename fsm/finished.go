@@ -89,6 +89,10 @@ func (k *Key) ReplacedAt(n Version) Time {
 func (k *Key) makePrimary(x *execution, next Version) {
 	was := k.VersionRecord(k.Primary)
 	k.Primary = next
+	if v := k.VersionRecord(next); v != nil && v.waitsToIssue() {
+		k.Versions = slices.Clone(k.Versions)
+		k.Versions[next-1] = v.doneWaiting()
+	}
 	if was == nil || x.state.FeatureLevel() < FinishedLevel || k.lastWrite(was) == x.state.now {
 		return
 	}

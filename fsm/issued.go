@@ -231,7 +231,7 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 	s := x.state
 	v, has := k.Version(c.Version)
 	chain, _ := is.Chain(c.Version)
-	if err := cmp.Or(c.valid(), chain.Stands(s), s.Issuers().Banned(&c, x.entry.Actor)); err != nil {
+	if err := cmp.Or(c.valid(), chain.MayIssue(s), s.Issuers().Banned(&c, x.entry.Actor)); err != nil {
 		return err
 	}
 	switch p := s.Permit(x.deed.Action, &k, v, ""); {
@@ -343,6 +343,9 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	}
 	told.Detail = "cause=" + string(revoked.Cause)
 	x.emit(told)
+	if revoked.Barrier == x.index {
+		x.stopAfter(&revoked)
+	}
 	return nil
 }
 
@@ -410,5 +413,5 @@ func (is Issuers) Unexpired() iter.Seq[*Issued] {
 func (is Issuers) Distrusted(key KeyName) bool {
 	c, has := is.Signing(key)
 	v, _ := is.state.KeyRecord(key).Version(c.Version)
-	return has && v.State == StateActive && (is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil)
+	return has && v.State == StateActive && (c.MayIssue(is.state) != nil || is.CompromisedAbove(c) != nil)
 }

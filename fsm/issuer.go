@@ -110,6 +110,8 @@ type Issuer struct {
 	// Revocations counts all that there ever were. RevokedAt is the time of the last one.
 	Revocations uint64 `cbor:"5,keyasint,omitempty"`
 	RevokedAt   Time   `cbor:"6,keyasint,omitempty"`
+	// StoppedAt is when the certificate under which it issued was last revoked. See StopIssuing.
+	StoppedAt Time `cbor:"7,keyasint,omitempty" level:"6"`
 }
 
 // Chain is the certificate of one version of a key, and those above it. The node that is called has parsed them; replicas do not, because what a parser accepts changes with its release.
@@ -118,6 +120,9 @@ type Chain struct {
 	Certificates [][]byte `cbor:"2,keyasint,omitempty"` // DER, its own first
 	NotAfter     Time     `cbor:"3,keyasint,omitempty"` // the earliest of all
 	Above        []string `cbor:"4,keyasint,omitempty"` // those of them that this cluster has issued, see Issued.ID
+
+	// Barred is set by the cluster: the chain signs status, but no certificates. See StopIssuing.
+	Barred bool `cbor:"5,keyasint,omitempty" level:"6"`
 }
 
 // Template says what may be issued. Grants name it. What its texts mean depends on what the key issues, and is read by vault/issuer.
@@ -223,7 +228,7 @@ func (is Issuers) Signing(key KeyName) (Chain, bool) {
 		return c, true
 	}
 	for _, c := range slices.Backward(i.Chains) {
-		if v, _ := k.Version(c.Version); !v.publishedAhead() {
+		if v, _ := k.Version(c.Version); !v.publishedAhead() && !v.waitsToIssue() {
 			return c, true
 		}
 	}
@@ -290,6 +295,8 @@ type SetIssuer struct {
 	Key   KeyName `cbor:"1,keyasint,omitempty"`
 	URL   *string `cbor:"2,keyasint,omitempty"` // nil: it stays
 	Chain *Chain  `cbor:"3,keyasint,omitempty"`
+	// PublishFor is how long the chain's version publishes its CRL before it issues.
+	PublishFor time.Duration `cbor:"4,keyasint,omitempty" level:"6"`
 }
 
 func (c SetIssuer) key() KeyName { return c.Key }
@@ -356,7 +363,7 @@ func (c SetIssuer) apply(x *execution) error {
 			return err
 		}
 		replaced, _ := before.Chain(c.Chain.Version)
-		if err := replaced.Stands(x.state); err != nil {
+		if err := cmp.Or(replaced.Stands(x.state), x.state.Issuers().checkAfterStop(&before, *c.Chain)); err != nil {
 			return err
 		}
 		if before.movedBy(*c.Chain) {
@@ -365,7 +372,8 @@ func (c SetIssuer) apply(x *execution) error {
 		is.Chains = slices.SortedFunc(slices.Values(append(is.Chains, *c.Chain)), func(a, b Chain) int { return cmp.Compare(a.Version, b.Version) })
 		told.Version, told.Detail = c.Chain.Version, fmt.Sprintf("certificate=sha256:%x not_after=%s", sha256.Sum256(c.Chain.Certificates[0]), stamp(c.Chain.NotAfter))
 	}
-	if err != nil {
+	issuing, badWait := c.checkPublication(x, &k)
+	if err = cmp.Or(badWait, err); err != nil {
 		return err
 	}
 	if err := x.restrictAll(); err != nil {
@@ -373,7 +381,13 @@ func (c SetIssuer) apply(x *execution) error {
 	}
 	is.put(x)
 	told.To = is.URL
+	if issuing == 0 {
+		x.emit(told)
+		return nil
+	}
+	told.Detail += " issues_at=" + stamp(x.state.now.Add(c.PublishFor))
 	x.emit(told)
+	k.publishFirst(x, issuing, c.Chain.Version, c.PublishFor)
 	return nil
 }
 
@@ -406,6 +420,8 @@ func (c Chain) check(x *execution, k Key, others int) error {
 		return invalid("a chain needs 1 to %d certificates, none of them expired", MaxChain)
 	case !has || len(v.PublicKey) == 0 || !bytes.Contains(c.Certificates[0], v.PublicKey):
 		return invalid("the first certificate is not for version %d of key %s", c.Version, k.Name)
+	case c.Barred:
+		return invalid("only the cluster can bar a chain")
 	case others >= maxChains:
 		return refuse(CodeLimit, "%d versions of key %s have a certificate, which is the limit: create another CA", maxChains, k.Name)
 	}

@@ -64,6 +64,9 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 	if c.Level == KeptLevel {
 		x.raiseToKeptLevel()
 	}
+	if c.Level == GenerationsLevel {
+		x.stopAtRaise()
+	}
 	return nil
 }
 

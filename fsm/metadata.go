@@ -46,6 +46,9 @@ type Dates struct {
 	ProcessingEndedAt Time `cbor:"3,keyasint,omitempty"` // the recipient period of its class is over
 	ExportedAt        Time `cbor:"4,keyasint,omitempty"` // its material left the cluster, last
 	PutOff            Time `cbor:"5,keyasint,omitempty"` // when it would become active if the key were not suspended; resuming the key plans it again
+
+	// IssuesAt is when an active version of a CA takes over, after it has published its CRL. See issuerswitch.go.
+	IssuesAt Time `cbor:"6,keyasint,omitempty" level:"6"`
 }
 
 // with returns a changed copy: states share what is pointed to.
@@ -226,7 +229,7 @@ func (c UpdateKey) apply(x *execution) error {
 		e.Detail += editsDetail(editsBetween(&old, &k))
 	}
 	if k.Primary != old.Primary {
-		e.Action, e.Version = "key.set-primary", k.Primary
+		e.Action, e.Version = actionSetPrimary, k.Primary
 		if u := x.state.Ledger().Record(k.ID); u != nil {
 			u.noteWear(x.state)
 		}

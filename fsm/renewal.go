@@ -29,6 +29,11 @@ func (s *State) CredentialsOf(who Actor, at Time) (all []*Certificate) {
 // RenewalParent returns the parent's chain under which a key with a standing order is renewed next, or what prevents that.
 // It checks everything but the owner's grants.
 func (is Issuers) RenewalParent(k *Key, now Time) (Chain, error) {
+	return is.renewalParent(k, now, false)
+}
+
+// renewalParent can also choose another root. Release 0.6 proposed that, so Apply accepts it below GenerationsLevel.
+func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	s := is.state
 	r := k.Renewal
 	parent := s.KeyRecord(r.Parent)
@@ -48,23 +53,28 @@ func (is Issuers) RenewalParent(k *Key, now Time) (Chain, error) {
 	if err := r.valid(class); err != nil {
 		return Chain{}, err
 	}
-	if parent.Renewal == nil { // so its end will be the same on the date
-		now = max(now, k.renewalDate(class))
-	}
-	until := now.Add(r.shortestLife(class))
 	own, _ := is.Of(k.Name).Chain(r.Version)
 	current, certified := is.Signing(parent.Name)
 	if !certified {
 		return Chain{}, refuse(CodeState, "its parent %s has no certificate", parent.Name)
 	}
-	if bytes.Equal(current.root(), own.root()) {
+	sameRoot := current.SameRoot(own)
+	if parent.Renewal == nil || (!sameRoot && !mayMove) { // so its end will be the same on the date
+		now = max(now, k.renewalDate(class))
+	}
+	until := now.Add(r.shortestLife(class))
+	if sameRoot {
 		return current, is.certifies(parent, current, until)
 	}
 	// Verifiers may need years to trust a new root, so the CA stays under the old one for as long as it can.
 	for _, former := range slices.Backward(is.Of(parent.Name).Chains) {
-		if bytes.Equal(former.root(), own.root()) && is.certifies(parent, former, until) == nil {
+		if former.SameRoot(own) && is.certifies(parent, former, until) == nil {
 			return former, nil
 		}
+	}
+	if !mayMove {
+		return Chain{}, refuse(CodeState, "its parent %s can certify it only under another root, and only you know when its "+
+			"relying parties trust that root", parent.Name)
 	}
 	if move := DeedOf(SetIssuer{}); len(s.Approvals().For(move, class)) > 0 {
 		return Chain{}, refuse(CodeDenied, "it would move under another root, which needs approval")
@@ -79,7 +89,7 @@ func (is Issuers) certifies(parent *Key, c Chain, until Time) error {
 		return refuse(p.Code, "its parent %s cannot sign: %s", parent.Name, p.Message)
 	case p.Approval:
 		return refuse(CodeDenied, "its parent %s needs approval for each signature", parent.Name)
-	case is.RevokedAbove(c) != nil || is.CompromisedAbove(c) != nil:
+	case c.MayIssue(is.state) != nil || is.CompromisedAbove(c) != nil:
 		return refuse(CodeState, "the chain of its parent %s is revoked or compromised", parent.Name)
 	case !is.End(parent, c).After(until):
 		return refuse(CodeState, "its parent %s ends too soon, on %s, and must be renewed first",
@@ -104,7 +114,7 @@ func (is Issuers) keptChains(k *Key, now Time) []Chain {
 // leaves nothing half done, and no existing version can be certified in this way.
 func (c ExecuteDue) renew(x *execution, k Key) error {
 	issuers := x.state.Issuers()
-	above, err := issuers.RenewalParent(&k, x.state.now)
+	above, err := issuers.renewalParent(&k, x.state.now, x.state.FeatureLevel() < GenerationsLevel)
 	if err != nil {
 		return err
 	}
@@ -148,6 +158,9 @@ func (c ExecuteDue) renew(x *execution, k Key) error {
 	k.publishSuccessor(x, c.Material, class.renewalWait(), detail)
 	return nil
 }
+
+// SameRoot reports whether two chains end in the same certificate.
+func (c Chain) SameRoot(other Chain) bool { return bytes.Equal(c.root(), other.root()) }
 
 // publishedAhead reports whether the schedule has added the version as a successor, and it has never been active.
 func (v *KeyVersion) publishedAhead() bool { return v.PublishFor != 0 && v.ActivatedAt.IsZero() }

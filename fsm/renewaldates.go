@@ -45,7 +45,11 @@ func (k *Key) renewalDate(c *Class) Time {
 	if r == nil {
 		return 0
 	}
-	if next, _ := k.Version(r.Successor); next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff).IsZero() {
+	next, _ := k.Version(r.Successor)
+	if next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff, next.Dates.IssuesAt).IsZero() {
+		return 0
+	}
+	if r.Successor == k.Primary { // it takes over in this entry, and followRenewal has yet to see that
 		return 0
 	}
 	v := k.VersionRecord(r.Version)

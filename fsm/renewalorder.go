@@ -14,8 +14,8 @@ const (
 	ActionEndRenewal Action = "key.end-renewal"
 )
 
-// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each certificate has the subject and
-// the constraints of the one before. See "Renewal of intermediate CAs" in DESIGN.md.
+// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each certificate has the
+// constraints of the one before, and a subject that is derived from its subject. See "Renewal of intermediate CAs" in DESIGN.md.
 type Renewal struct {
 	Owner   Actor         `cbor:"1,keyasint,omitempty"` // whose rights each renewal uses
 	GivenAt Time          `cbor:"2,keyasint,omitempty"`
@@ -42,12 +42,31 @@ func (is Issuers) Renewing() (keys []*Key) {
 
 // ParentOf returns the CA of this cluster that has signed the first certificate of a chain, or "".
 func (is Issuers) ParentOf(c Chain) KeyName {
-	for _, id := range c.Above {
-		if above, has := is.state.issued.Get(id); has && bytes.Equal(above.Certificate, c.Certificates[0]) {
-			return above.Key
-		}
+	if own := is.recordOf(c); own != nil {
+		return own.Key
 	}
 	return ""
+}
+
+// recordOf returns the record of the first certificate of a chain, or nil if this cluster has none.
+func (is Issuers) recordOf(c Chain) *Issued {
+	for _, id := range c.Above {
+		if above, has := is.state.issued.Get(id); has && bytes.Equal(above.Certificate, c.Certificates[0]) {
+			return above
+		}
+	}
+	return nil
+}
+
+// CutShort reports whether the first certificate of a chain expires when it does only because its parent ends then.
+func (is Issuers) CutShort(c Chain) bool {
+	own := is.recordOf(c)
+	if own == nil || len(c.Certificates) == 1 {
+		return false
+	}
+	above, _ := is.Of(own.Key).Chain(own.Version)
+	parent := is.state.KeyRecord(own.Key)
+	return parent != nil && is.End(parent, above).Before(own.NotAfter.Add(time.Second))
 }
 
 // SetRenewal gives a standing order in the caller's name, or takes over the one that the CA has.
@@ -67,7 +86,7 @@ func (c SetRenewal) basis(s *State) any {
 	if s.KeyRecord(c.Key) == nil {
 		return nil
 	}
-	chain, _ := s.Issuers().Signing(c.Key)
+	chain, _ := s.Issuers().Coming(c.Key)
 	return chain
 }
 
@@ -78,18 +97,22 @@ func (c SetRenewal) apply(x *execution) error {
 		return err
 	}
 	chain, _ := issuers.Signing(k.Name)
+	coming, _ := issuers.Coming(k.Name)
 	switch {
 	case !chain.NotAfter.After(x.state.now):
 		return refuse(CodeState, "key %s has no valid X.509 certificate to renew: give it one first (conclave ca create)", k.Name)
-	case len(chain.Certificates) == 1:
+	case len(coming.Certificates) == 1:
 		return invalid("%s is a root, and only people can replace a root in its verifiers: see conclave help ca", k.Name)
 	case k.NoRotation:
 		return k.errNoRotation()
 	}
 	was := k.Renewal
 	k.Renewal = &Renewal{
-		Owner: x.entry.Actor, GivenAt: x.state.now, Parent: issuers.ParentOf(chain), Life: c.Life,
+		Owner: x.entry.Actor, GivenAt: x.state.now, Parent: issuers.ParentOf(coming), Life: c.Life,
 		Version: chain.Version, NotAfter: chain.NotAfter, Longest: issuers.longestNeeded(k.Name),
+	}
+	if coming.Version != chain.Version {
+		k.Renewal.Successor = coming.Version
 	}
 	if why := issuers.renewalEnd(&k); why != "" {
 		return refuse(CodeState, "%s cannot renew itself, because %s: rotate its key, and have it certified (conclave ca create)",
@@ -108,7 +131,7 @@ func (c SetRenewal) apply(x *execution) error {
 		return err
 	}
 	if was != nil {
-		k.Renewal.Successor = was.Successor
+		k.Renewal.Successor = cmp.Or(k.Renewal.Successor, was.Successor)
 		k.logRenewalEnd(x, "another order has replaced it")
 	}
 	x.state.setKey(k)
@@ -186,13 +209,9 @@ func (k Key) endRenewal(x *execution, reason string) {
 
 // logRenewalEnd emits an event with a command of its own, because a restore may lack the version that caused the end.
 func (k *Key) logRenewalEnd(x *execution, reason string) {
-	x.command = must(EncodeCommand(EndRenewal{Key: k.Name}))
-	x.state.restriction = x.index
-	x.emit(Event{
-		Action: ActionEndRenewal, Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "ordered", To: "ended",
-		Reason: reason, Command: x.command,
+	x.emitWith(EndRenewal{Key: k.Name}, Event{
+		Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "ordered", To: "ended", Reason: reason,
 	})
-	x.command = nil
 }
 
 // renewalEnd says why a key's order cannot stand, or returns "". The texts appear in events.
@@ -208,6 +227,8 @@ func (is Issuers) renewalEnd(k *Key) string {
 			return fmt.Sprintf("version %d is %s", n, v.State)
 		case is.RevokedAbove(chain) != nil:
 			return "a certificate in its chain is revoked"
+		case chain.Barred:
+			return "the CA was revoked after its certificate was signed"
 		case is.CompromisedAbove(chain) != nil || v.StolenTwin(is.state):
 			return "a key in its chain is compromised"
 		}
@@ -233,8 +254,11 @@ func (x *execution) followRenewals() {
 		x.followRenewal(KeyOf(c))
 	case RecordNodeUnsealed:
 		if c.Ceremony != "" && !c.Serving { // the whole cluster may have been sealed, and then it has signed no CRL
-			for _, k := range x.state.Issuers().Renewing() {
-				x.republish(x.state.now, []KeyName{k.Name})
+			for _, one := range x.state.Issuers().All() {
+				k := x.state.KeyRecord(one.Key)
+				if k.Renewal != nil || slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.waitsToIssue() }) {
+					x.republish(x.state.now, []KeyName{k.Name})
+				}
 			}
 		}
 	}
@@ -271,7 +295,11 @@ func (x *execution) followRenewal(name KeyName) {
 		}
 		installed := set.Key == name && set.Chain != nil
 		switched := chain.Version != was.Version && chain.Version != was.Successor
-		external := was.Parent == "" && issuers.ParentOf(chain) == ""
+		coming, _ := issuers.Coming(name)
+		external := was.Parent == "" && issuers.ParentOf(coming) == ""
+		if external && coming.Version != chain.Version {
+			k.Renewal.Successor = coming.Version
+		}
 		switch why := issuers.renewalEnd(&k); {
 		case (installed || switched) && !external: // the owner has not agreed to its subject and constraints
 			k.endRenewal(x, "the CA was given another certificate")

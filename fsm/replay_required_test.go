@@ -111,7 +111,7 @@ func (p restoreProperty) checkExample(s stage, restrict func(changer)) {
 // withoutFacts are the replayed actions that take away nothing that factsOf asks about. TestEveryCommandIsDecided has an
 // example of each.
 var withoutFacts = []fsm.Action{
-	"class.create", "cluster.authority", "factor.reset", "key.export", "key.set-issuer", "token.login",
+	"class.create", "cluster.authority", "factor.reset", "key.export", "key.set-issuer", "key.stop-issuing", "token.login",
 }
 
 // requireReplays fails unless each replayed action was seen to repeat a restriction. Only the examples and the recorded

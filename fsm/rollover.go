@@ -51,14 +51,14 @@ func (k Key) publishSuccessor(x *execution, m Material, wait time.Duration, deta
 	k.putVersion(x, v)
 }
 
-// switchDate is when a pre-active version is activated. A published successor replaces a compromised version at once.
+// switchDate is when a waiting version takes over. A published successor replaces a compromised version at once.
 func (k *Key) switchDate(v *KeyVersion) Time {
 	if v.PublishFor != 0 && v.Version > k.Primary {
 		if reported := k.VersionRecord(k.Primary).CompromisedAt; !reported.IsZero() {
-			return min(reported, v.Dates.ActivateAt)
+			return min(reported, v.plannedSwitch())
 		}
 	}
-	return v.Dates.ActivateAt
+	return v.plannedSwitch()
 }
 
 // withheld reports whether a key's public keys are missing from what relying parties fetch.
@@ -82,11 +82,16 @@ func (x *execution) republish(since Time, keys []KeyName) {
 	for _, name := range keys {
 		k, _ := x.state.Key(name)
 		for _, v := range k.Versions {
-			planned := v.State == StatePreActive && v.Dates != nil && !v.Dates.ActivateAt.IsZero()
-			if at := since.Add(v.PublishFor); planned && v.PublishFor != 0 && at.After(v.Dates.ActivateAt) {
-				v.Dates = v.Dates.with(func(d *Dates) { d.ActivateAt = at })
-				k.putVersion(x, v)
+			at := since.Add(v.PublishFor)
+			if planned := k.SwitchAt(v.Version); planned.IsZero() || !at.After(planned) {
+				continue
 			}
+			if v.waitsToIssue() {
+				v.Dates = v.Dates.with(func(d *Dates) { d.IssuesAt = at })
+			} else {
+				v.Dates = v.Dates.with(func(d *Dates) { d.ActivateAt = at })
+			}
+			k.putVersion(x, v)
 		}
 	}
 }
@@ -102,7 +107,8 @@ func (x *execution) withheldSuccessors() []KeyName {
 	}
 	return slices.DeleteFunc(keys, func(name KeyName) bool {
 		k := x.state.KeyRecord(name)
-		return k == nil || !x.state.withheld(k)
+		suspended := func(v KeyVersion) bool { return v.waitsToIssue() && v.State == StateSuspended }
+		return k == nil || (!x.state.withheld(k) && !slices.ContainsFunc(k.Versions, suspended))
 	})
 }
 

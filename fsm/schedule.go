@@ -128,11 +128,10 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 				own(v, DueRetire, max(f.At.Add(c.AutoDestroy), v.NotBefore))
 			}
 		}
+		if !v.plannedSwitch().IsZero() {
+			own(v, DueActivate, max(k.switchDate(v), v.NotBefore))
+		}
 		switch v.State {
-		case StatePreActive:
-			if v.Dates != nil && !v.Dates.ActivateAt.IsZero() {
-				own(v, DueActivate, max(k.switchDate(v), v.NotBefore))
-			}
 		case StateActive, StateSuspended:
 			if k.heldByName() { // nobody uses it, and its end waits for whoever releases it
 				continue
@@ -251,7 +250,7 @@ func earlier(a, b Time) Time {
 // successorWaits: a version that somebody made to follow on a date of its own is the rotation.
 func (k *Key) successorWaits() bool {
 	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool {
-		return v.Version > k.Primary && v.State == StatePreActive && v.Dates != nil && !v.Dates.ActivateAt.IsZero()
+		return v.Version > k.Primary && !v.plannedSwitch().IsZero()
 	})
 }
 

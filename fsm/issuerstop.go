@@ -1,0 +1,130 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
+// GenerationsLevel is the feature level from which a revoked CA stays stopped, a version that is certified by hand can publish
+// before it issues, and replicas refuse a renewal under another root.
+const GenerationsLevel = 6
+
+const actionStopIssuing Action = "key.stop-issuing"
+
+// StopIssuing bars the certificates that a CA has, because the one under which it issued is revoked. The mark is on the
+// certificates, so no change of the primary version can put the CA back into service.
+//
+// Nobody proposes it. It is the command of its event, because a restored state may have another issuing version.
+type StopIssuing struct {
+	Key     KeyName `cbor:"1,keyasint,omitempty"`
+	Revoked string  `cbor:"2,keyasint,omitempty"` // see Issued.ID
+	At      Time    `cbor:"3,keyasint,omitempty"` // of the revocation
+}
+
+func (c StopIssuing) key() KeyName { return c.Key }
+
+func (c StopIssuing) apply(x *execution) error {
+	if !x.alone {
+		return invalid("only the revocation of its certificate stops a CA")
+	}
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	c.stop(x)
+	return nil
+}
+
+func (c StopIssuing) replay(r *restore) Taken {
+	if r.livingKey(c.Key) == nil {
+		return Taken{}
+	}
+	return r.repeat(keySubject(c.Key), c)
+}
+
+func (c StopIssuing) stop(x *execution) {
+	issuers := x.state.Issuers()
+	is := *issuers.Of(c.Key)
+	is.StoppedAt = max(is.StoppedAt, c.At)
+	is.Chains = slices.Clone(is.Chains)
+	for n, chain := range is.Chains {
+		own := issuers.recordOf(chain)
+		is.Chains[n].Barred = own == nil || !own.At.After(is.StoppedAt)
+	}
+	is.put(x)
+	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
+}
+
+// stopRevoked stops each CA whose issuing chain has a certificate that is ended, and that the filter accepts.
+func (x *execution) stopRevoked(concerned func(*Issued) (at Time, is bool)) {
+	issuers := x.state.Issuers()
+	for _, one := range issuers.All() {
+		chain, _ := issuers.Signing(one.Key)
+		for _, id := range chain.Above {
+			above, has := x.state.issued.Get(id)
+			if chain.Barred || !has || !issuers.endsCA(above) {
+				continue
+			}
+			if at, is := concerned(above); is {
+				StopIssuing{Key: one.Key, Revoked: id, At: at}.stop(x)
+				break
+			}
+		}
+	}
+}
+
+// stopAfter follows a revocation. A restore replays each stop from its own event.
+func (x *execution) stopAfter(revoked *Issued) {
+	if x.state.FeatureLevel() < GenerationsLevel || x.alone || revoked.Template != "" || revoked.Cause == causeSuperseded {
+		return
+	}
+	x.stopRevoked(func(above *Issued) (Time, bool) {
+		return x.state.now, above.Key == revoked.Key && above.Subject == revoked.Subject
+	})
+}
+
+// stopAtRaise stops the CAs that were revoked below GenerationsLevel, and have not issued under another certificate since.
+func (x *execution) stopAtRaise() {
+	x.stopRevoked(func(above *Issued) (Time, bool) { return cmp.Or(above.RevokedAt, x.state.now), true })
+}
+
+// endsCA reports whether a CA certificate, or another one for its key, is revoked for any cause but its replacement.
+func (is Issuers) endsCA(c *Issued) bool {
+	return (c.Revoked() && c.Cause != causeSuperseded) || is.Banned(c, "") != nil
+}
+
+// MayIssue is Stands, and also refuses a chain that is barred.
+func (c Chain) MayIssue(s *State) error {
+	if err := c.Stands(s); err != nil || !c.Barred {
+		return err
+	}
+	return refuse(CodeState, "the CA was revoked after the certificate of version %d was signed: have a parent certify it again "+
+		"(conclave help ca-revoked)", c.Version)
+}
+
+// checkAfterStop refuses a chain that would put a revoked CA back into service without a new signature by a parent.
+// Replicas cannot date the signature of an external CA, so they refuse only those of its certificates that they know.
+func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
+	if i.StoppedAt.IsZero() {
+		return nil
+	}
+	own := is.recordOf(next)
+	known := func(had Chain) bool { return had.Barred && bytes.Equal(had.Certificates[0], next.Certificates[0]) }
+	if slices.ContainsFunc(i.Chains, known) || (own != nil && !own.At.After(i.StoppedAt)) {
+		return refuse(CodeState, "this certificate was signed before %s was revoked, on %s: have a parent sign a new one "+
+			"(conclave help ca-revoked)", i.Key, stamp(i.StoppedAt))
+	}
+	if len(next.Certificates) == 1 {
+		return is.MayBecomeRoot(i.Key)
+	}
+	return nil
+}
+
+// MayBecomeRoot refuses an intermediate CA that is stopped, because its own signature is not that of a parent.
+func (is Issuers) MayBecomeRoot(name KeyName) error {
+	if c, _ := is.Signing(name); c.Barred && len(c.Certificates) > 1 {
+		return refuse(CodeState, "%s was revoked, so it needs a parent's certificate, and cannot sign its own "+
+			"(conclave help ca-revoked)", name)
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// A version that is certified by hand is active already, because it may have signed a request. To publish first, it hands the
+// role of the primary version back to the one that issues. From there on it is a published successor, as in rollover.go.
+
+// waitsToIssue reports whether a version was certified by hand, and only publishes its CRL so far.
+func (v *KeyVersion) waitsToIssue() bool { return v.Dates != nil && !v.Dates.IssuesAt.IsZero() }
+
+// plannedSwitch is the date on which a version takes over by itself, or zero.
+func (v *KeyVersion) plannedSwitch() Time {
+	switch {
+	case v.Dates == nil:
+		return 0
+	case v.State == StatePreActive:
+		return v.Dates.ActivateAt
+	case v.State == StateActive:
+		return v.Dates.IssuesAt
+	}
+	return 0
+}
+
+// SwitchAt returns when a certified version of a CA starts to issue, or zero if it does not wait for that.
+func (k *Key) SwitchAt(n Version) Time {
+	if v := k.VersionRecord(n); v != nil && v.PublishFor != 0 {
+		return v.plannedSwitch()
+	}
+	return 0
+}
+
+// Coming is the chain whose terms a CA has next: that of a version which was certified by hand and waits, or else Signing.
+func (is Issuers) Coming(name KeyName) (Chain, bool) {
+	k := is.state.KeyRecord(name)
+	signing, certified := is.Signing(name)
+	for _, c := range slices.Backward(is.Of(name).Chains) {
+		if v := k.VersionRecord(c.Version); c.Version > signing.Version && v.waitsToIssue() && v.State < StateDeactivated {
+			return c, true
+		}
+	}
+	return signing, certified
+}
+
+// checkPublication checks SetIssuer.PublishFor, and returns the version that issues during the wait. It returns 0 if no version
+// can, because then a wait would only prolong an outage.
+func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
+	if c.PublishFor == 0 {
+		return 0, nil
+	}
+	if c.Chain == nil {
+		return 0, invalid("a time of publication needs a certificate")
+	}
+	if err := ValidPublication(c.PublishFor); err != nil {
+		return 0, err
+	}
+	present, certified := x.state.Issuers().Signing(k.Name)
+	if !certified || !present.NotAfter.After(x.state.now) || present.MayIssue(x.state) != nil ||
+		k.VersionRecord(present.Version).State != StateActive {
+		return 0, nil
+	}
+	switch v := k.VersionRecord(c.Chain.Version); {
+	case v.Version <= present.Version:
+		return 0, refuse(CodeState, "version %d of %s issues already, so only a later version can publish first: rotate the key, "+
+			"or leave out the time of publication", present.Version, k.Name)
+	case v.State != StateActive:
+		return 0, refuse(CodeState, "version %d of %s is %s, and only an active version can publish first", v.Version, k.Name, v.State)
+	case !present.NotAfter.After(x.state.now.Add(c.PublishFor)):
+		return 0, refuse(CodeState, "the present certificate of %s expires on %s, before the new version would issue: "+
+			"choose a shorter time of publication", k.Name, stamp(present.NotAfter))
+	}
+	return present.Version, nil
+}
+
+// ValidPublication accepts the time for which a CA's next version publishes its CRL before it issues.
+func ValidPublication(d time.Duration) error {
+	if d < time.Second || d > MaxPeriod || d%time.Millisecond != 0 {
+		return invalid("the time of publication is %s: it must be whole milliseconds between a second and 100 years", d)
+	}
+	return nil
+}
+
+// publishFirst has one version issue while the next waits.
+func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duration) {
+	if k.Primary != issuing {
+		k.makePrimary(x, issuing)
+		x.emit(Event{
+			Action: actionSetPrimary, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: issuing,
+			Reason: "it issues until its successor has published a CRL",
+		})
+	}
+	v, _ := k.Version(next)
+	v.PublishFor = wait
+	v.Dates = v.Dates.with(func(d *Dates) { d.IssuesAt = x.state.now.Add(wait) })
+	k.putVersion(x, v)
+}
+
+// doneWaiting returns a version that no longer waits to issue.
+func (v KeyVersion) doneWaiting() KeyVersion {
+	v.PublishFor = 0
+	v.Dates = v.Dates.without(func(d *Dates) { d.IssuesAt = 0 })
+	return v
+}
+
+// takeOver ends the wait of a version that was certified by hand.
+func (k Key) takeOver(x *execution, d Due) {
+	if d.Version > k.Primary {
+		k.makePrimary(x, d.Version)
+		x.emit(Event{
+			Action: actionSetPrimary, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: d.Version,
+			Detail: "due_at=" + stamp(d.At),
+		})
+	}
+	k.putVersion(x, k.VersionRecord(d.Version).doneWaiting())
+	x.result.KeyID = k.ID
+	x.result.Version = d.Version
+}
