@@ -58,10 +58,15 @@ func (sc *scheduler) mayRenew(ctx context.Context, s *fsm.State, d fsm.Due) erro
 	return err
 }
 
-// mayTakeOver keeps a CA's successor waiting while no node can sign its CRL, as in a sealed cluster.
+// mayTakeOver keeps a CA's successor waiting while it has an obstacle, or no node can sign its CRL, as in a sealed cluster.
 func (sc *scheduler) mayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
-	if k := s.KeyRecord(fsm.KeyName(d.Subject)); k == nil || k.Renewal == nil || k.Renewal.Successor != d.Version {
+	k := s.KeyRecord(fsm.KeyName(d.Subject))
+	next, certified := s.Issuers().Of(fsm.KeyName(d.Subject)).Chain(d.Version)
+	if k == nil || !certified || k.SwitchAt(d.Version).IsZero() {
 		return nil
+	}
+	if why := policy.SwitchObstacle(s, k, next); why != "" {
+		return fmt.Errorf("%w: %s", guard.ErrKeyState, why)
 	}
 	_, err := onAnyNode(ctx, sc.plane, kindPublishes, d, sc.publishes)
 	return err

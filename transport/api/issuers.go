@@ -46,7 +46,8 @@ func (s issuersServer) SetIssuer(ctx context.Context, r *vaultpb.SetIssuerReques
 		if r.AutoRenew != nil || r.GetRenewalLife() != nil {
 			return issuerReply(s.setRenewal(ctx, c, r))
 		}
-		return issuerReply(s.vault.Issuers.Set(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), r.Url, r.GetChain()))
+		set := fsm.SetIssuer{Key: fsm.KeyName(r.GetName()), URL: r.Url, PublishFor: duration(r.GetPublishBefore())}
+		return issuerReply(s.vault.Issuers.Install(ctx, c, fsm.RequestID(r.GetRequestId()), set, r.GetChain()))
 	})
 }
 
@@ -67,8 +68,8 @@ func (s issuersServer) DeleteTemplate(ctx context.Context, r *vaultpb.DeleteTemp
 // RequestCertificate implements vaultpb.IssuersServer.
 func (s issuersServer) RequestCertificate(ctx context.Context, r *vaultpb.RequestCertificateRequest) (*vaultpb.RequestCertificateReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.RequestCertificateReply, error) {
-		csr, index, err := s.vault.Issuers.Request(ctx, c, fsm.KeyName(r.GetName()), each(r.GetSubject(), labelFromPB))
-		return &vaultpb.RequestCertificateReply{Csr: csr, Index: index}, err
+		csr, err := s.vault.Issuers.Request(ctx, c, fsm.KeyName(r.GetName()), each(r.GetSubject(), labelFromPB), r.GetInheritSubject())
+		return &vaultpb.RequestCertificateReply{Csr: csr.Text, Warning: csr.Warning, Index: csr.Index}, err
 	})
 }
 
@@ -84,6 +85,7 @@ func authorityFromPB(r *vaultpb.IssueAuthorityRequest) issuer.Authority {
 		Issuer: fsm.KeyName(r.GetName()), Subject: issuer.Subject{CSR: r.GetCsr(), Key: fsm.KeyName(r.GetKey())},
 		Name: each(r.GetSubject(), labelFromPB), Life: duration(r.GetLife()), PathLength: r.GetPathLength(),
 		Permitted: r.GetPermitted(), Excluded: r.GetExcluded(), Usages: r.GetUsages(), Policies: r.GetPolicies(), URIs: r.GetUris(),
+		Inherit: each(r.GetInherit(), func(term string) issuer.Term { return issuer.Term(term) }),
 	}
 }
 
@@ -188,6 +190,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	for n, c := range i.Chains {
 		v, _ := i.Record.Version(c.Version)
 		pb.Certificates[n].Warning, pb.Certificates[n].Imported = byVersion[c.Version], v.Imported
+		pb.Certificates[n].IssuesFrom = stamp(i.Record.SwitchAt(c.Version))
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }

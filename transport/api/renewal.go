@@ -18,7 +18,7 @@ func (s issuersServer) setRenewal(ctx context.Context, c policy.Principal, r *va
 	switch {
 	case r.GetRenewalLife() != nil && !r.GetAutoRenew():
 		return issuer.Issuer{}, fmt.Errorf("%w: renewal_life needs auto_renew", control.ErrInvalid)
-	case r.Url != nil || r.GetChain() != "":
+	case r.Url != nil || r.GetChain() != "" || r.GetPublishBefore() != nil:
 		return issuer.Issuer{}, fmt.Errorf("%w: send auto_renew in a request of its own, after url and chain", control.ErrInvalid)
 	case r.GetAutoRenew():
 		return s.vault.Issuers.OrderRenewal(ctx, c, id, name, duration(r.GetRenewalLife()))
@@ -31,6 +31,8 @@ func addRenewal(pb *vaultpb.Issuer, i issuer.Issuer) *vaultpb.Issuer {
 	pb.AutoRenew = renewalToPB(i)
 	if why := pb.GetAutoRenew().GetObstacle(); why != "" {
 		pb.Warnings = append(pb.Warnings, fmt.Sprintf("%s cannot renew itself: %s", i.Key, why))
+	} else if why := policy.RenewalObstacle(i.State, i.Record, i.State.Time()); why != "" { // after a replacement by hand
+		pb.Warnings = append(pb.Warnings, fmt.Sprintf("%s cannot switch to its new key: %s", i.Key, why))
 	}
 	return pb
 }

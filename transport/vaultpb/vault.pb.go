@@ -26373,6 +26373,7 @@ type RequestCertificateReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Csr           string                 `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"` // PEM
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Warning       string                 `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -26419,6 +26420,13 @@ func (x *RequestCertificateReply) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *RequestCertificateReply) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type IssueAuthorityRequest struct {
@@ -33745,10 +33753,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x19RequestCertificateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\asubject\x18\x02 \x03(\v2\x18.conclave.vault.v1.LabelR\asubject\x12'\n" +
-	"\x0finherit_subject\x18\x03 \x01(\bR\x0einheritSubject\"A\n" +
+	"\x0finherit_subject\x18\x03 \x01(\bR\x0einheritSubject\"[\n" +
 	"\x17RequestCertificateReply\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\tR\x03csr\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x8e\x03\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
+	"\awarning\x18\x03 \x01(\tR\awarning\"\x8e\x03\n" +
 	"\x15IssueAuthorityRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +

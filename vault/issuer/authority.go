@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -57,7 +58,7 @@ func (i Issuer) authority(now time.Time) (authority, error) {
 		return authority{}, fmt.Errorf("%w: the certificate of %s, or one in its chain, expired on %s; issue a new one with: conclave ca create",
 			guard.ErrKeyState, i.Key, c.NotAfter.Time().Format(time.RFC3339))
 	}
-	if err := c.Stands(i.State); err != nil {
+	if err := c.MayIssue(i.State); err != nil {
 		return authority{}, fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	by, err := parseChain(c)
@@ -159,30 +160,58 @@ func lacks(c *x509.Certificate, imported bool) string {
 	return strings.Join(all, ", ")
 }
 
-// Request is a request for a certificate (PKCS #10, in PEM) for the primary version of an issuer's key.
-func (k *Keeper) Request(ctx context.Context, c policy.Principal, name fsm.KeyName, subject []fsm.Label) (csr string, index uint64, err error) {
+// CertificateRequest is a request for a CA certificate.
+type CertificateRequest struct {
+	Text    string // PKCS #10, in PEM
+	Warning string
+	Index   uint64
+}
+
+// requestedSubject returns the subject in a request for the primary version. If it is inherited, the present chain stands in for
+// that of the external CA.
+func (i Issuer) requestedSubject(subject []fsm.Label, inherit bool) ([]byte, error) {
+	spki := i.Record.PrimaryVersion().PublicKey
+	g, err := generationBefore(i.State, i.Key, spki)
+	if err != nil {
+		return nil, err
+	}
+	a, by := Authority{Name: subject}, authority{}
+	if inherit && g != nil {
+		a.Inherit = []Term{TermSubject}
+		by.chain = g.above
+	}
+	return a.subject(g, &x509.CertificateRequest{}, spki, by)
+}
+
+// Request makes a request for the primary version of an issuer's key. With inherit, its subject is derived from the CA's present one.
+func (k *Keeper) Request(
+	ctx context.Context, c policy.Principal, name fsm.KeyName, subject []fsm.Label, inherit bool,
+) (CertificateRequest, error) {
 	i, err := k.find(ctx, c, fsm.OpIssueCA, name, "", func(i Issuer) error { return i.must(fsm.IssuesX509) })
 	if err != nil {
-		return "", 0, err
+		return CertificateRequest{}, err
 	}
-	dn, err := caSubject(subject)
+	dn, err := i.requestedSubject(subject, inherit)
 	if err != nil {
-		return "", 0, invalid("%w", err)
+		return CertificateRequest{}, err
 	}
 	shown, err := subjectText(dn)
 	if err != nil {
-		return "", 0, err
+		return CertificateRequest{}, err
 	}
 	input := &guard.Input{Context: map[string]string{"request": shown}}
 	key, err := k.signer(ctx, i, guard.Request{Caller: c, Op: fsm.OpIssueCA, Name: name, Version: i.Record.Primary, Input: input})
 	if err != nil {
-		return "", 0, err
+		return CertificateRequest{}, err
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{RawSubject: dn}, key)
 	if err != nil {
-		return "", 0, key.failed(err)
+		return CertificateRequest{}, key.failed(err)
 	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), i.State.Applied(), nil
+	return CertificateRequest{
+		Text:    string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})),
+		Warning: i.sharedSubject(dn, i.Record.Primary), Index: i.State.Applied(),
+	}, nil
 }
 
 // subjectText is a subject as approvers see it.
@@ -208,6 +237,8 @@ type Authority struct {
 	Usages              []string // of what is issued below it; empty: any
 	Policies            []string // object identifiers
 	URIs                []string `json:",omitempty"` // subject alternative names, such as the SPIFFE ID of a trust domain
+	// Inherit names the terms that come from the present certificate of Key instead, if it has one.
+	Inherit []Term `json:",omitempty"`
 }
 
 // constraints are one side of the name constraints of a certificate.
@@ -255,7 +286,7 @@ func excludedBy(c *x509.Certificate) constraints {
 	return constraints{&c.ExcludedDNSDomains, &c.ExcludedEmailAddresses, &c.ExcludedURIDomains, &c.ExcludedIPRanges}
 }
 
-// LimitsOf an authority's certificate are its constraints, usages and path length, as they are asked for.
+// LimitsOf an authority's certificate are its constraints, usages, policies, URIs and path length, as they are asked for.
 func LimitsOf(c *x509.Certificate) Authority {
 	a := Authority{PathLength: uint32(max(c.MaxPathLen, 0)), Permitted: permittedBy(c).texts(), Excluded: excludedBy(c).texts()}
 	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 { // these follow by themselves
@@ -266,31 +297,43 @@ func LimitsOf(c *x509.Certificate) Authority {
 			a.Usages = append(a.Usages, name)
 		}
 	}
+	for _, oid := range c.Policies {
+		a.Policies = append(a.Policies, oid.String())
+	}
+	for _, uri := range c.URIs {
+		a.URIs = append(a.URIs, uri.String())
+	}
 	return a
 }
 
+// commonName returns the last one of a subject, and whether it has any.
+func commonName(subject []byte) (string, bool) {
+	parts, _ := certname.Decode(subject) // one that cannot be read has no common name
+	all := certname.Requested{Subject: slices.Concat(parts...)}.CommonNames()
+	if len(all) == 0 {
+		return "", false
+	}
+	return all[len(all)-1], true
+}
+
+func checkCommonName(subject []byte) error {
+	name, has := commonName(subject)
+	if !has {
+		return errNameless
+	}
+	_, err := certname.Normal("cn", name)
+	return err
+}
+
 // draft is the certificate, but for its dates.
-func (a Authority) draft(request *x509.CertificateRequest) (*x509.Certificate, error) {
+func (a Authority) draft(public crypto.PublicKey, subject []byte) (*x509.Certificate, error) {
 	c := &x509.Certificate{
-		PublicKey: request.PublicKey, IsCA: true, BasicConstraintsValid: true, MaxPathLen: int(a.PathLength), MaxPathLenZero: a.PathLength == 0,
+		PublicKey: public, IsCA: true, BasicConstraintsValid: true, MaxPathLen: int(a.PathLength), MaxPathLenZero: a.PathLength == 0,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature, PermittedDNSDomainsCritical: true,
+		RawSubject: subject,
 	}
-	var badSubject, badUsage, badPolicy error
-	if c.RawSubject, badSubject = caSubject(a.Name); len(a.Name) == 0 {
-		c.RawSubject, badSubject = request.RawSubject, nil
-	}
-	if badSubject != nil {
-		return nil, badSubject
-	}
-	subject, _ := certname.Decode(c.RawSubject) // one that cannot be read has no common name
-	common := certname.Requested{Subject: slices.Concat(subject...)}.CommonNames()
-	if len(common) == 0 {
-		return nil, errNameless
-	}
-	c.Subject.CommonName = common[len(common)-1]
-	if _, err := certname.Normal("cn", c.Subject.CommonName); err != nil {
-		return nil, err
-	}
+	var badUsage, badPolicy error
+	c.Subject.CommonName, _ = commonName(subject)
 	if a.PathLength > fsm.MaxChain-1 || len(a.Permitted)+len(a.Excluded)+len(a.Policies) > fsm.MaxNames {
 		return nil, fmt.Errorf("a CA may have at most %d levels of CAs below it, and %d name constraints and policies",
 			fsm.MaxChain-1, fsm.MaxNames)
@@ -319,7 +362,11 @@ func (a Authority) installable(s *fsm.State) error {
 		return nil
 	}
 	had, _ := s.Issuers().Of(a.Key).Chain(k.Primary)
-	if err := had.Stands(s); err != nil {
+	err := had.Stands(s)
+	if a.Key == a.Issuer {
+		err = cmp.Or(err, s.Issuers().MayBecomeRoot(a.Key))
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	return nil
@@ -334,30 +381,65 @@ func (k *Keeper) signingIssuer(ctx context.Context, c policy.Principal, name fsm
 	return k.Get(ctx, c, name) // a rotation, a new key or the first try of a repeat must be seen
 }
 
-// prepare returns the certificate that is to be signed, the authority that signs it, and its lifetime.
-func (a Authority) prepare(i Issuer, request *x509.CertificateRequest, now time.Time) (*x509.Certificate, authority, time.Duration, error) {
-	life, by := cmp.Or(a.Life, rootLife), authority{version: i.Record.Primary}
-	next, err := a.draft(request)
-	if err != nil {
-		return nil, by, 0, invalid("%w", err)
-	}
+// prepare returns the certificate that is to be signed, and the authority that signs it.
+func (a Authority) prepare(i Issuer, request *x509.CertificateRequest, now time.Time) (next successor, by authority, err error) {
+	by = authority{version: i.Record.Primary}
 	if a.Key != a.Issuer {
 		if by, err = i.authority(now); err != nil {
-			return nil, by, 0, err
+			return next, by, err
 		}
-		life = cmp.Or(a.Life, intermediateLife)
+	}
+	next, err = a.under(by, i.State, request, now)
+	return next, by, err
+}
+
+// under returns the certificate that an authority is to sign. Renewals and replacements by hand both come from here.
+func (a Authority) under(by authority, s *fsm.State, request *x509.CertificateRequest, now time.Time) (successor, error) {
+	next, err := a.follow(s, request, by)
+	if err != nil {
+		return next, err
+	}
+	life := cmp.Or(next.terms.Life, intermediateLife)
+	if a.Key == a.Issuer {
+		life = cmp.Or(next.terms.Life, rootLife)
 	}
 	if life < time.Minute || life > fsm.MaxAuthorityLife {
-		return nil, by, 0, invalid("a CA certificate must last from a minute to 30 years, not %s", life)
+		return next, invalid("a CA certificate must last from a minute to 30 years, not %s", life)
 	}
-	if err := by.allowsLevels(int(a.PathLength)); err != nil {
-		return nil, by, 0, err
+	if err := by.allowsLevels(max(next.MaxPathLen, 0)); err != nil {
+		return next, err
 	}
 	if a.Key != "" && len(by.chain) >= fsm.MaxChain {
-		return nil, by, 0, invalid("a chain may have at most %d certificates, and that of %s has as many already", fsm.MaxChain, i.Key)
+		return next, invalid("a chain may have at most %d certificates, and that of %s has as many already", fsm.MaxChain, a.Issuer)
 	}
-	next.NotBefore, next.NotAfter = now.Add(-backdate), now.Add(life)
-	return next, by, life, nil
+	next.terms.Life = life
+	next.NotBefore = now.Add(-backdate)
+	next.NotAfter = now.Add(life)
+	return next, nil
+}
+
+// shown is what approvers see of the certificate.
+func (next successor) shown() (map[string]string, error) {
+	subject, err := subjectText(next.RawSubject)
+	if err != nil {
+		return nil, err
+	}
+	a := next.terms
+	shown := map[string]string{
+		"subject": subject, "life": a.Life.String(), "path_length": fmt.Sprint(next.MaxPathLen),
+		"permitted": strings.Join(a.Permitted, " "), "excluded": strings.Join(a.Excluded, " "),
+		"usages": strings.Join(a.Usages, " "), "policies": strings.Join(a.Policies, " "),
+	}
+	if next.MaxPathLen < 0 {
+		shown["path_length"] = "unlimited"
+	}
+	if len(a.URIs) > 0 {
+		shown["uris"] = strings.Join(a.URIs, " ")
+	}
+	if others := unnamedExtensions(next.Certificate); others != "" {
+		shown["other_extensions"] = others
+	}
+	return shown, nil
 }
 
 // allowsLevels checks the path length of a CA certificate against those of the chain that signs it.
@@ -404,33 +486,27 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 		return Certificate{}, err
 	}
 	now := k.now(ctx)
-	next, by, life, err := a.prepare(i, request, now)
+	next, by, err := a.prepare(i, request, now)
 	if err != nil {
 		return Certificate{}, err
 	}
-	subject, err := subjectText(next.RawSubject)
+	shown, err := next.shown()
 	if err != nil {
 		return Certificate{}, err
-	}
-	shown := map[string]string{ // to approvers
-		"subject": subject, "life": life.String(), "path_length": fmt.Sprint(a.PathLength),
-		"permitted": strings.Join(a.Permitted, " "), "excluded": strings.Join(a.Excluded, " "), "usages": strings.Join(a.Usages, " "), "policies": strings.Join(a.Policies, " "),
-	}
-	if len(a.URIs) > 0 {
-		shown["uris"] = strings.Join(a.URIs, " ")
 	}
 	if certified := i.State.KeyRecord(a.Key); certified != nil && certified.PrimaryVersion().Imported {
 		shown["key"] = "imported: a copy may exist outside the cluster"
 	}
 	draft := fsm.Issued{Key: i.Key, Version: by.version, Names: []string{"cn:" + next.Subject.CommonName}}
 	done, err := k.record(ctx, c, id, a, draft, func(draft *fsm.Issued) error {
-		return k.certify(ctx, i, by, next, draft, func(spki []byte) guard.Request {
+		return k.certify(ctx, i, by, next.Certificate, draft, func(spki []byte) guard.Request {
 			return guard.Request{Caller: c, Op: fsm.OpIssueCA, Name: i.Key, Version: by.version, Input: &guard.Input{Data: spki, Context: shown}}
 		})
 	}, func(signed fsm.Issued) fsm.Command { return fsm.IssueCA{Issued: signed} })
-	if done.Warning = by.warning(now.Add(life)); a.Key == a.Issuer {
+	if done.Warning = by.warning(now.Add(next.terms.Life)); a.Key == a.Issuer {
 		done.Chain = ""
 	}
-	done.Warning = sentence(done.Warning, omission(a.omitted(inRequest), "a CA gets only the subject and the URIs that were given for it"))
+	done.Warning = sentence(done.Warning, next.warning,
+		omission(a.omitted(inRequest), "a CA gets only the subject and the URIs that were given for it"))
 	return done, err
 }

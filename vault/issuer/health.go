@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 func (i Issuer) healthAt(now fsm.Time) cahealth.CA {
@@ -36,6 +37,10 @@ func (i Issuer) replacementWarnings() (all []string) {
 			"until %s); see: conclave help ca-no-crl",
 			gap.Version, i.Key, gap.Certificates, gap.Revoked, gap.Until.Time().Format(time.DateOnly)))
 	}
+	if versions := ca.SharingSubject(); versions != nil {
+		all = append(all, sharingWarning(i.Key, versions))
+	}
+	all = append(all, policy.Lockouts(i.State, i.Record, ca.Now)...)
 	if end, due := ca.RootEnding(); due {
 		all = append(all, fmt.Sprintf("the root certificate of %s can be used until %s; see: conclave help ca-root",
 			i.Key, end.Format(time.DateOnly)))

@@ -163,7 +163,12 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 
 // Set says where an issuer is published (nil: that stays), and gives it a chain of certificates in PEM (empty: none).
 func (k *Keeper) Set(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, address *string, chain string) (Issuer, error) {
-	cmd := fsm.SetIssuer{Key: name, URL: address}
+	return k.Install(ctx, c, id, fsm.SetIssuer{Key: name, URL: address}, chain)
+}
+
+// Install is Set with the other fields of the command, such as a time of publication.
+func (k *Keeper) Install(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SetIssuer, chain string) (Issuer, error) {
+	name, address := cmd.Key, cmd.URL
 	_, err := k.find(ctx, c, fsm.ActionOf(cmd), name, "", func(i Issuer) (err error) {
 		if address != nil {
 			if err := i.checkAddress(*address); err != nil {

@@ -96,6 +96,7 @@ func (i Issuer) checkImport(text string, now time.Time) error {
 
 // checkAuthority makes the planned certificate with a throwaway key in place of both real ones, and verifies it.
 func (k *Keeper) checkAuthority(ctx context.Context, c policy.Principal, i Issuer, a Authority) (err error) {
+	a.Inherit = nil // the key does not exist yet
 	if a.Subject = (Subject{Key: i.Key}); a.Issuer != i.Key {
 		if i, err = k.signingIssuer(ctx, c, a.Issuer); err != nil {
 			return err
@@ -106,11 +107,11 @@ func (k *Keeper) checkAuthority(ctx context.Context, c policy.Principal, i Issue
 		return err
 	}
 	now := k.now(ctx)
-	next, by, _, err := a.prepare(i, &x509.CertificateRequest{PublicKey: key.Public()}, now)
+	next, by, err := a.prepare(i, &x509.CertificateRequest{PublicKey: key.Public()}, now)
 	if err != nil {
 		return err
 	}
-	parent := next
+	parent := next.Certificate
 	if len(by.chain) > 0 {
 		v, _ := i.Record.Version(by.version)
 		if may := i.State.Permit(fsm.OpIssueCA, i.Record, v, ""); !may.Allowed {
@@ -120,6 +121,6 @@ func (k *Keeper) checkAuthority(ctx context.Context, c policy.Principal, i Issue
 		standIn.PublicKey, standIn.PublicKeyAlgorithm = key.Public(), x509.ECDSA
 		parent, by.chain = &standIn, slices.Concat([]*x509.Certificate{&standIn}, by.chain[1:])
 	}
-	_, err = by.sign(next, parent, key, func(err error) error { return invalid("%w", err) })
+	_, err = by.sign(next.Certificate, parent, key, func(err error) error { return invalid("%w", err) })
 	return err
 }

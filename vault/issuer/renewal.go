@@ -3,9 +3,7 @@ package issuer
 import (
 	"context"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -22,22 +20,18 @@ func (k *Keeper) OrderRenewal(
 	if err != nil {
 		return Issuer{}, err
 	}
-	chain, certified := i.State.Issuers().Signing(name)
-	own, err := parseChain(chain)
-	if err != nil {
-		return Issuer{}, err
-	}
+	chain, _ := i.State.Issuers().Coming(name)
 	if parent := i.State.Issuers().ParentOf(chain); parent != "" {
 		if err := k.plane.Authorize(ctx, c, fsm.OpIssueCA, i.State.OfKey(parent)); err != nil {
 			return Issuer{}, fmt.Errorf("renewing under %s: %w", parent, err)
 		}
 	}
-	switch {
-	case life != 0 || !certified: // the state machine refuses a CA without a certificate
-	case i.Record.Renewal != nil:
-		life = i.Record.Renewal.Life
-	default:
-		life = own.chain[0].NotAfter.Sub(own.chain[0].NotBefore).Round(time.Hour) // without the backdating
+	g, err := generationBefore(i.State, name, nil)
+	if err != nil {
+		return Issuer{}, err
+	}
+	if life == 0 && g != nil { // the state machine refuses a CA without a certificate
+		life = g.life()
 	}
 	return k.change(ctx, c, id, name, fsm.SetRenewal{Key: name, Life: life})
 }
@@ -76,15 +70,17 @@ func (k *Keeper) Renew(ctx context.Context, due fsm.Due, generate func(fsm.Versi
 	if err != nil {
 		return none, err
 	}
-	next, err := i.successor(material.PublicKey, now)
+	public, err := x509.ParsePKIXPublicKey(material.PublicKey)
+	if err != nil {
+		return none, fmt.Errorf("reading the new public key: %w", err)
+	}
+	renewed := Authority{Issuer: parent.Key, Subject: Subject{Key: i.Key}, Inherit: Terms()}
+	next, err := renewed.under(by, i.State, &x509.CertificateRequest{PublicKey: public}, now)
 	if err != nil {
 		return none, err
 	}
-	if err := by.allowsLevels(next.MaxPathLen); err != nil {
-		return none, err
-	}
 	draft := fsm.Issued{Key: parent.Key, Version: by.version, Names: []string{"cn:" + next.Subject.CommonName}}
-	err = k.certify(ctx, parent, by, next, &draft, func(spki []byte) guard.Request {
+	err = k.certify(ctx, parent, by, next.Certificate, &draft, func(spki []byte) guard.Request {
 		return guard.Request{
 			Caller: owner, Op: fsm.OpIssueCA, Name: parent.Key, Version: by.version, Input: &guard.Input{Data: spki},
 			Reason: fmt.Sprintf("automatic renewal of %.400s", i.Key),
@@ -100,31 +96,6 @@ func (k *Keeper) current(ctx context.Context, name fsm.KeyName) (Issuer, error) 
 		return Issuer{}, err
 	}
 	return issuerOf(s, name)
-}
-
-// perCertificate are the extensions that a renewal does not copy: both key identifiers, and the parent's addresses.
-var perCertificate = []string{"2.5.29.14", "2.5.29.35", "2.5.29.31", "1.3.6.1.5.5.7.1.1"}
-
-// successor drafts the next certificate. It copies the subject and the extensions as bytes, so that no constraint can be lost.
-func (i Issuer) successor(spki []byte, now time.Time) (*x509.Certificate, error) {
-	chain, _ := i.Chain(i.Record.Renewal.Version)
-	own, err := parseChain(chain)
-	if err != nil {
-		return nil, err
-	}
-	public, err := x509.ParsePKIXPublicKey(spki)
-	if err != nil {
-		return nil, fmt.Errorf("reading the new public key: %w", err)
-	}
-	was := own.chain[0]
-	return &x509.Certificate{
-		PublicKey: public, Subject: was.Subject, RawSubject: was.RawSubject,
-		NotBefore: now.Add(-backdate), NotAfter: now.Add(i.Record.Renewal.Life),
-		IsCA: true, BasicConstraintsValid: true, MaxPathLen: was.MaxPathLen,
-		ExtraExtensions: slices.DeleteFunc(was.Extensions, func(e pkix.Extension) bool {
-			return slices.Contains(perCertificate, e.Id.String())
-		}),
-	}, nil
 }
 
 // Publishes returns nil if this node can give verifiers the CRL of a version.

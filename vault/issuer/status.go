@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -126,8 +127,13 @@ func (k *Keeper) revocationList(ctx context.Context, i Issuer, chain fsm.Chain) 
 			return nil, err
 		}
 		list := &x509.RevocationList{Number: number, ThisUpdate: at, NextUpdate: at.Add(crlLife)}
+		// A verifier may take any CRL of a name for all certificates of that name.
+		covered := append(i.healthAt(fsm.TimeOf(at)).EverWithSubject(by.chain[0].RawSubject), chain.Version)
 		for c := range i.State.Issuers().IssuedBy(i.Key, "") {
-			if serial, ok := new(big.Int).SetString(c.Serial, 16); ok && c.Revoked() && c.Version == chain.Version && c.NotAfter.Time().Add(crlLife).After(at) {
+			if !c.Revoked() || !slices.Contains(covered, c.Version) {
+				continue
+			}
+			if serial, ok := new(big.Int).SetString(c.Serial, 16); ok && c.NotAfter.Time().Add(crlLife).After(at) {
 				list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: c.RevokedAt.Time(), ReasonCode: c.Cause.Code()})
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // survey is who has certified whom, by the certificates that one state has signed or installed. Revoked ones count, because nodes read no revocations.
@@ -193,7 +194,7 @@ func (t trust) danger() string {
 const maxNamed = 5
 
 // TrustWarnings has a warning for each rule and provider, by name, that believes an authority whose key is compromised or was ended by a revocation.
-// It outlives the destruction of that key, which takes nothing from a thief.
+// It outlives the destruction of that key, which takes nothing from a thief. The warning also names the renewals that the rule blocks.
 func TrustWarnings(s *fsm.State) map[string]string {
 	v, all := &survey{state: s}, map[string]string{}
 	for _, t := range v.trusts() {
@@ -215,7 +216,10 @@ func TrustWarnings(s *fsm.State) map[string]string {
 			parts = append(parts, fmt.Sprintf("%d more are compromised or revoked", found-maxNamed))
 		}
 		if found > 0 {
-			all[t.Name] = strings.Join(append(parts, outcome), "; ")
+			parts = append(parts, outcome)
+		}
+		if parts = append(parts, policy.RenewalsBlockedBy(s, t.Name)...); len(parts) > 0 {
+			all[t.Name] = strings.Join(parts, "; ")
 		}
 	}
 	return all

@@ -1,7 +1,9 @@
 package policy
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -12,6 +14,9 @@ import (
 // no address: a grant for certain networks does not allow it, and a deny for any network forbids it.
 func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, error) {
 	chain, err := s.Issuers().RenewalParent(k, now)
+	if err == nil {
+		err = checkLockout(s, k.Name, chain)
+	}
 	if err != nil {
 		return Principal{}, chain, err
 	}
@@ -33,28 +38,76 @@ func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, erro
 	return Principal{}, chain, fmt.Errorf("the order's owner, %s, may not %s", fsm.WhoOf(order.Owner), lacks)
 }
 
-// RenewalObstacle says what prevents the next renewal of a CA with a standing order, and which command helps. It returns ""
-// if nothing does.
-func RenewalObstacle(s *fsm.State, k *fsm.Key, now fsm.Time) string {
-	at, _ := s.Schedule().NextRenewal(k, now)
-	if at.IsZero() {
-		return ""
+// Successor returns the chain of a CA's version that publishes its CRL, and is the next to take over by itself.
+func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
+	signing, _ := s.Issuers().Signing(k.Name)
+	for _, c := range slices.Backward(s.Issuers().Of(k.Name).Chains) {
+		if c.Version > signing.Version && !k.SwitchAt(c.Version).IsZero() {
+			return c, true
+		}
 	}
+	return fsm.Chain{}, false
+}
+
+// SwitchObstacle says what keeps a waiting version of a CA from taking over, and what helps. It returns "" if nothing does.
+func SwitchObstacle(s *fsm.State, k *fsm.Key, next fsm.Chain) string {
+	var lockout lockoutError
+	if errors.As(checkLockout(s, k.Name, next), &lockout) {
+		return fmt.Sprintf("version %d waits, because %v; %s", next.Version, lockout, lockout.wayOn())
+	}
+	signing, _ := s.Issuers().Signing(k.Name)
+	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.SameRoot(signing) { // of release 0.6
+		return fmt.Sprintf("version %d waits, because it is under another root; when the relying parties trust that root: %s",
+			next.Version, suggest.Command("conclave key activate %s --version %d", k.Name, next.Version))
+	}
+	return ""
+}
+
+// Blocked is a CA's next renewal or switch, which cannot happen by itself.
+type Blocked struct {
+	At       fsm.Time // when it is due
+	Near     bool     // it needs attention now
+	Obstacle string   // with the command that helps
+}
+
+// BlockedStep returns what prevents the next step of a CA that renews itself, or that has a waiting version.
+func BlockedStep(s *fsm.State, k *fsm.Key, now fsm.Time) (b Blocked, is bool) {
+	if next, waits := Successor(s, k); waits {
+		b = Blocked{At: k.SwitchAt(next.Version), Near: true, Obstacle: SwitchObstacle(s, k, next)}
+	} else if b.At, b.Near = s.Schedule().NextRenewal(k, now); !b.At.IsZero() {
+		b.Obstacle = renewalObstacle(s, k, b.At, now)
+	}
+	return b, b.Obstacle != ""
+}
+
+// RenewalObstacle is the obstacle of BlockedStep, or "".
+func RenewalObstacle(s *fsm.State, k *fsm.Key, now fsm.Time) string {
+	b, _ := BlockedStep(s, k, now)
+	return b.Obstacle
+}
+
+func renewalObstacle(s *fsm.State, k *fsm.Key, at, now fsm.Time) string {
 	order := k.Renewal
 	_, _, err := Renewer(s, k, now)
 	_, byState := s.Issuers().RenewalParent(k, now)
 	manual := "to renew it yourself: " + suggest.Command("conclave key rotate %s", k.Name) + ", then "
+	var lockout lockoutError
 	switch {
 	case err == nil && !now.After(at.Add(fsm.StuckAfter)):
 		return ""
 	case err == nil:
 		return "it is overdue, and is tried every hour; see conclave status, and the leader's log"
+	case errors.As(err, &lockout):
+		return fmt.Sprintf("%v; %s", err, lockout.wayOn())
 	case order.Parent == "":
 		return fmt.Sprintf("%v; %s%s", err, manual, suggest.Command("conclave ca create %s --request FILE", k.Name))
 	case byState == nil || len(s.CredentialsOf(order.Owner, now)) == 0:
 		return fmt.Sprintf("%v; to take the order over: %s", err, suggest.Command("conclave ca create %s --auto-renew", k.Name))
 	case !s.Permit(fsm.OpIssue, k, *k.VersionRecord(order.Version), "").Allowed:
 		return fmt.Sprintf("%v; see %s", err, suggest.Command("conclave key show %s", k.Name))
+	case s.Admits(fsm.SetIssuer{PublishFor: 1}).Code == fsm.CodeOK:
+		return fmt.Sprintf("%v; %s%s", err, manual,
+			suggest.Command("conclave ca create %s --parent %s --publish-before 2d", k.Name, order.Parent))
 	}
 	return fmt.Sprintf("%v; %s%s", err, manual, suggest.Command("conclave ca create %s --parent %s", k.Name, order.Parent))
 }

@@ -3,7 +3,6 @@ package alert
 import (
 	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
-	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // issuers finds those that match.
@@ -24,11 +23,9 @@ func lacksCRL(ca cahealth.CA) bool { return len(ca.Gaps()) > 0 }
 
 func distrusted(ca cahealth.CA) bool { return ca.State.Issuers().Distrusted(ca.Key.Name) }
 
-// renewalBlocked reports whether a renewal is near and cannot happen. ca list has the reason and the command.
-func renewalBlocked(ca cahealth.CA) bool {
-	if ca.Key.Renewal == nil {
-		return false
-	}
-	_, near := ca.State.Schedule().NextRenewal(ca.Key, ca.Now)
-	return near && policy.RenewalObstacle(ca.State, ca.Key, ca.Now) != ""
+func sharesSubject(ca cahealth.CA) bool { return ca.SharingSubject() != nil }
+
+// blockedItem has the reason and the command. If that is too long for a message, listed gives only the names.
+func blockedItem(e calendar.Entry) string {
+	return e.Name + ", due " + minute(e.At) + " (" + e.Detail + ")"
 }

@@ -38,6 +38,7 @@ const (
 	UsageLog        Kind = "usage-log"
 	CA              Kind = "ca"
 	Root            Kind = "ca-root"
+	CARenewal       Kind = "ca-renewal" // one that needs a person
 	Deactivation    Kind = "deactivation"
 	RecipientEnd    Kind = "recipient-period"
 	Destruction     Kind = "destruction"
@@ -65,6 +66,7 @@ const (
 	HostCertificateEnding = "host-certificate-ending"
 	IssuersEnding         = "issuers-ending"
 	RootsEnding           = "roots-ending"
+	RenewalsBlocked       = "renewals-blocked"
 	KeysEnding            = "keys-ending"
 	KeysLapsed            = "keys-lapsed"
 	VersionsEnding        = "versions-ending"
@@ -102,7 +104,7 @@ type Entry struct {
 // Key returns the key that the entry is about, or "".
 func (e Entry) Key() fsm.KeyName {
 	switch e.Kind {
-	case CA, Root, Deactivation, RecipientEnd, Destruction, VersionLimit, Condition:
+	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, Condition:
 		return fsm.KeyName(e.Name)
 	default:
 		return ""

@@ -136,6 +136,11 @@ func (c Calendar) issuers(add func(Entry)) {
 	issuers := c.State.Issuers()
 	for ca := range cahealth.All(c.State, c.Now) {
 		k := ca.Key
+		step, blocked := policy.BlockedStep(c.State, k, c.Now)
+		if blocked {
+			renewal := Entry{Kind: CARenewal, Name: string(k.Name), At: step.At, LastUse: c.lastUse(k), Detail: step.Obstacle}
+			add(renewal.announcedIf(step.Near, RenewalsBlocked))
+		}
 		chain, certified := issuers.Signing(k.Name)
 		v := ca.Issuing()
 		stopped := k.Issues == fsm.IssuesX509 && v.State == fsm.StateDeactivated && ca.Outage()
@@ -148,9 +153,9 @@ func (c Calendar) issuers(add func(Entry)) {
 		}
 		e.Version = v.Version
 		e.LastUse = c.lastUse(k)
-		if k.Renewal != nil {
-			e.Detail = policy.RenewalObstacle(c.State, k, c.Now)
-			e.Renews = e.Detail == ""
+		if _, waits := policy.Successor(c.State, k); waits || k.Renewal != nil {
+			e.Detail = step.Obstacle
+			e.Renews = !blocked
 		}
 		add(e.announcedIf(stopped || issuers.Ending(issuers.Of(k.Name), c.Now.Add(Month)), IssuersEnding))
 		if end, due := ca.RootEnding(); !end.IsZero() {

@@ -50,6 +50,7 @@ var fixedCommands = map[Kind]string{
 	UsageLog:        "conclave help archive",
 	CA:              "conclave help ca-replace",
 	Root:            "conclave help ca-root",
+	CARenewal:       "conclave help ca-replace",
 	VersionLimit:    "conclave help version-limit",
 	Capacity:        "conclave help size-limits",
 }

@@ -82,9 +82,9 @@ func standingWarnings(s *fsm.State, command fsm.Command) []string {
 			return []string{"class " + k.Class + " will destroy these versions after " + days(after) + ", without further approval"}
 		}
 	case fsm.SetRenewal:
-		chain, _ := s.Issuers().Signing(k.Name)
+		chain, _ := s.Issuers().Coming(k.Name)
 		if parent := s.Issuers().ParentOf(chain); parent != "" {
-			return []string{fmt.Sprintf("%s will certify new keys of this CA with its present subject and constraints, "+
+			return []string{fmt.Sprintf("%s will certify new keys of this CA with its present constraints, "+
 				"in the requester's name and without asking you again", parent)}
 		}
 	}

@@ -53,6 +53,8 @@ func (ca CA) Stopped() string {
 		return "its certificate chain expired on " + chain.NotAfter.Time().Format(time.DateOnly)
 	case issuers.RevokedAbove(chain) != nil:
 		return "a certificate in its chain is revoked"
+	case chain.Barred:
+		return fmt.Sprintf("it was revoked after the certificate of version %d was signed; see: conclave help ca-revoked", v.Version)
 	case ca.Key.Renewal != nil && !issuers.End(ca.Key, chain).After(ca.Now):
 		return "its originator period has ended, and its renewal is not complete"
 	case v.State != fsm.StateActive:

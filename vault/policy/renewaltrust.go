@@ -1,0 +1,102 @@
+package policy
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
+
+// publicKeys returns the hashes of the public keys in certificates, leaving out what cannot be read.
+func publicKeys(certificates [][]byte) (all []fsm.Fingerprint) {
+	for _, der := range certificates {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			all = append(all, sha256.Sum256(c.RawSubjectPublicKeyInfo))
+		}
+	}
+	return all
+}
+
+// lockedOut returns the trust rules and providers that name a CA of the present chain, and none of the next.
+func lockedOut(s *fsm.State, present, next fsm.Chain) (all []fsm.ForeignAuthority) {
+	rules := s.Foreign().Authorities()
+	if len(rules) == 0 {
+		return nil
+	}
+	before := publicKeys(present.Certificates)
+	after := publicKeys(next.Certificates)
+	for _, a := range rules {
+		named := publicKeys(a.Certificates)
+		isNamed := func(key fsm.Fingerprint) bool { return slices.Contains(named, key) }
+		if slices.ContainsFunc(before, isNamed) && !slices.ContainsFunc(after, isNamed) {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// lockoutError is the obstacle of a trust rule, or a provider, that would refuse what a CA's next version issues.
+type lockoutError struct{ rule fsm.ForeignAuthority }
+
+func (e lockoutError) Error() string {
+	if e.rule.Provider != nil {
+		return "the provider " + e.rule.Name + " trusts an intermediate CA and not its root, so its logins would fail under the next version"
+	}
+	return "the trust rule " + e.rule.Name + " names an intermediate CA and not its root, so it would refuse the clients of the next version"
+}
+
+// wayOn changes the rule before the CA changes, so that no login fails.
+func (e lockoutError) wayOn() string {
+	return "add the root, or the next version's certificate, to its --ca file first; see: conclave help ca-logins"
+}
+
+// checkLockout returns the obstacle for a CA whose next chain has these certificates, or nil.
+func checkLockout(s *fsm.State, name fsm.KeyName, next fsm.Chain) error {
+	present, _ := s.Issuers().Signing(name)
+	if rules := lockedOut(s, present, next); len(rules) > 0 {
+		return lockoutError{rules[0]}
+	}
+	return nil
+}
+
+// Lockouts warns of the rules that still name only an earlier version of a CA, although another one issues.
+func Lockouts(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string) {
+	signing, _ := s.Issuers().Signing(k.Name)
+	for _, earlier := range s.Issuers().Of(k.Name).Chains {
+		if earlier.Version >= signing.Version || !earlier.NotAfter.After(now) {
+			continue
+		}
+		for _, a := range lockedOut(s, earlier, signing) {
+			warnings = append(warnings, fmt.Sprintf("%s does not trust version %d of %s, which issues now, so logins that depend on its "+
+				"certificates fail; see: conclave help ca-logins", a.Name, signing.Version, k.Name))
+		}
+	}
+	return slices.Compact(warnings)
+}
+
+// RenewalsBlockedBy warns of the CAs whose next version a trust rule or a provider keeps from issuing.
+func RenewalsBlockedBy(s *fsm.State, rule string) (warnings []string) {
+	issuers := s.Issuers()
+	for _, one := range issuers.All() {
+		k := s.KeyRecord(one.Key)
+		next, waits := Successor(s, k)
+		if !waits && k.Renewal == nil {
+			continue
+		}
+		present, _ := issuers.Signing(k.Name)
+		if !waits {
+			next = fsm.Chain{Certificates: present.Certificates[1:]}
+			if above, err := issuers.RenewalParent(k, s.Time()); err == nil {
+				next = above
+			}
+		}
+		for _, a := range lockedOut(s, present, next) {
+			if obstacle := (lockoutError{a}); a.Name == rule {
+				warnings = append(warnings, fmt.Sprintf("%s cannot switch to a new key: %v; %s", k.Name, obstacle, obstacle.wayOn()))
+			}
+		}
+	}
+	return warnings
+}
