@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
@@ -21,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
@@ -143,8 +145,10 @@ func authorityFlags(c *cobra.Command, r *vaultpb.IssueAuthorityRequest) (subject
 	var parts []string
 	listflag.LinesVar(c.Flags(), &parts, "subject",
 		"one `part` of the subject name, such as 'CN=Example Root'; repeat it for each O, OU, C, DC or other attribute")
-	c.Flags().Var(cli.Period{Into: &r.Life}, "life", "validity period of the CA certificate (default: 10y for a root, otherwise 3y)")
-	c.Flags().Uint32Var(&r.PathLength, "path-length", 0, "maximum number of CA levels below this one (default: 1 for a root, otherwise 0)")
+	c.Flags().Var(cli.Period{Into: &r.Life}, "life",
+		"validity period of the CA certificate (default: that of the one it replaces; 10y for a new root, otherwise 3y)")
+	c.Flags().Uint32Var(&r.PathLength, "path-length", 0,
+		"maximum number of CA levels below this one (default: that of the one it replaces; 1 for a new root, otherwise 0)")
 	listflag.LinesVar(c.Flags(), &r.Permitted, "permit",
 		"restrict the CA to these `names`: dns:example.com, ip:10.0.0.0/8, email:example.com, uri:example.com; repeatable")
 	listflag.LinesVar(c.Flags(), &r.Excluded, "exclude", "`names` that the CA may never certify; repeatable")
@@ -186,7 +190,11 @@ type newIssuer struct {
 	request, origin string
 	again, existing bool
 	autoRenew       bool
-	created         bool // by this run
+	created         bool              // by this run
+	present         *x509.Certificate // that the next one starts from; nil: the CA has none
+	presentIsRoot   bool
+	orderLife       *durationpb.Duration // of the standing order; nil: that of the certificate
+	publishBefore   *durationpb.Duration
 	given           func(flag string) bool
 }
 
@@ -195,10 +203,10 @@ func caCreate(e *cli.Env) *cobra.Command {
 	var subject func() error
 	c := ofIssuer(e, "create NAME", "Create a CA's key and certificate", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		n.key.Name, n.certificate.Key, n.given = args[0], args[0], cmd.Flags().Changed
-		if n.onlyOrders() {
+		if n.orderLife = n.certificate.GetLife(); n.onlyOrders() {
 			return n.order(cmd.Context(), e, c, e.Flags.RequestID)
 		}
-		if err := cmp.Or(subject(), n.inheritSubject(cmd.Context(), c), n.check(cmd)); err != nil {
+		if err := cmp.Or(subject(), n.readPresent(cmd.Context(), c), n.check(cmd)); err != nil {
 			return err
 		}
 		err := n.make(cmd.Context(), e, c)
@@ -209,8 +217,9 @@ func caCreate(e *cli.Env) *cobra.Command {
 	})
 	c.Long = "Create a CA's key and certificate. Without --parent or --request, the CA is a root. Everything is checked before " +
 		"the key is created. If the command stops later, for example because it needs approval, run it again to continue.\n\n" +
-		"To renew a CA's certificate, rotate its key (conclave key rotate NAME) and run this command again. Name constraints and usages are " +
-		"kept unless you change them with flags. Certificates issued by the old version stay valid, and can still be revoked.\n\n" +
+		"To replace a CA's certificate, rotate its key (conclave key rotate NAME) and run this command again. The new certificate starts " +
+		"from the present one, and flags override that. Without --subject, its name gets a suffix of its own, because verifiers tell CRLs " +
+		"apart by name. Certificates issued by the old version stay valid, and can still be revoked.\n\n" +
 		"With --auto-renew, the cluster renews an intermediate CA in your name, for as long as you have the rights to do so. " +
 		"For an existing CA, pass only --auto-renew, and --life if it should change. To end the order, pass --auto-renew=false."
 	c.Example = "  conclave ca create pki/root --subject 'CN=Example Root'\n  conclave ca create pki/servers --parent pki/root --subject 'CN=Example Servers' --permit dns:example.com --publish http://pki.example.com"
@@ -226,7 +235,9 @@ func caCreate(e *cli.Env) *cobra.Command {
 	c.Flags().BoolVar(&n.existing, "existing", false,
 		"use the existing key of this name, even if it was imported, or neither you nor an administrator created it")
 	c.Flags().BoolVar(&n.autoRenew, "auto-renew", false,
-		"replace the key and certificate of this intermediate CA before they expire, with the same subject and constraints")
+		"replace the key and certificate of this intermediate CA before they expire, with the same constraints")
+	publishFlag(c, &n.publishBefore)
+	c.MarkFlagsMutuallyExclusive("publish-before", "again")
 	c.MarkFlagsMutuallyExclusive("parent", "request")
 	cli.Complete(c, "issues", "x509", "ssh", "jwt")
 	cli.Complete(c, "algorithm", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ed25519")
@@ -243,11 +254,16 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 		return ""
 	}
 	terms := []string{"life", "path-length", "permit", "exclude", "usage", "policy"}
-	switch ofX509 := given(append(terms, "subject", "parent", "request", "again", "auto-renew")...); {
+	switch ofX509 := given(append(terms, "subject", "parent", "request", "again", "auto-renew", "publish-before")...); {
 	case n.key.GetIssues() != string(fsm.IssuesX509) && ofX509 != "":
 		return cli.BadArgument(ofX509+" is for X.509 only", "")
 	case n.key.GetIssues() != string(fsm.IssuesX509):
-	case !slices.ContainsFunc(n.certificate.GetSubject(), func(l *vaultpb.Label) bool { return l.GetName() == "CN" }):
+	case n.present != nil && !n.given("subject") && !n.inheritsSubject():
+		return cli.BadArgument(n.key.GetName()+" is an intermediate CA, so its next certificate needs a parent",
+			"--parent NAME, or --request FILE for an external CA")
+	case n.request != "" && n.publishBefore != nil:
+		return cli.BadArgument("--publish-before is not part of a request", "give it to conclave ca install")
+	case !n.inheritsSubject() && !slices.ContainsFunc(n.certificate.GetSubject(), func(l *vaultpb.Label) bool { return l.GetName() == "CN" }):
 		return cli.BadArgument("a CA needs a common name", "--subject 'CN=Example Root'")
 	case n.request != "" && given(terms...) != "":
 		return cli.BadArgument(given(terms...)+" is not part of a request: the signing CA decides it", "")
@@ -271,6 +287,9 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 			return err
 		}
 	}
+	if err := checkPublishFirst(ctx, c, n.publishBefore); err != nil {
+		return err
+	}
 	n.certificate.RequestId = e.Flags.RequestID
 	if parent := n.certificate.GetName(); parent != "" && parent != name {
 		if _, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: parent}); err != nil {
@@ -282,17 +301,22 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		return err
 	}
 	e.WarnOfBoundary(ctx, c, n.key.GetClass())
+	if next := waiting(had); next != nil && had.GetVersion() == primary && !n.again {
+		return kind.New(kind.AlreadyExists, fmt.Sprintf("version %d of %s already has a certificate, and issues from %s", next.GetVersion(),
+			name, plain.Stamp(next.GetIssuesFrom().AsTime())), map[string]string{kind.MetaTry: suggest.Command("conclave ca show %s", name)})
+	}
 	if had.GetVersion() == primary && !n.again && n.given("auto-renew") {
 		return kind.New(kind.AlreadyExists, name+" already has a certificate",
 			map[string]string{kind.MetaTry: "pass only --auto-renew, to keep its subject and constraints; or add --again"})
 	}
-	if n.inherit(e, had); had.GetVersion() == primary && !n.again {
+	if had.GetVersion() == primary && !n.again {
 		return kind.New(kind.AlreadyExists, name+" already has a certificate",
 			map[string]string{kind.MetaTry: suggest.Command("conclave key rotate %s", name) +
 				", for a new key; or --again, for the same one"})
 	}
 	n.inheritOrder(e, had.GetAutoRenew())
-	set := &vaultpb.SetIssuerRequest{Name: name}
+	n.inherit(e)
+	set := &vaultpb.SetIssuerRequest{Name: name, PublishBefore: n.publishBefore}
 	if n.origin != "" {
 		set.Url = new(issuerURL(n.origin, name))
 	}
@@ -302,55 +326,37 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 	switch {
 	case n.key.GetIssues() != string(fsm.IssuesX509):
 	case n.request != "":
-		reply, err := c.RequestCertificate(ctx, &vaultpb.RequestCertificateRequest{Name: name, Subject: n.certificate.GetSubject()})
+		reply, err := c.RequestCertificate(ctx, &vaultpb.RequestCertificateRequest{
+			Name: name, Subject: n.certificate.GetSubject(), InheritSubject: n.inheritsSubject(),
+		})
 		if err == nil {
 			err = writePublic(e, n.request, []byte(reply.GetCsr()))
 		}
 		if err != nil {
 			return err
 		}
-		e.Say("have %s signed, then: %s", n.request, suggest.Command("conclave ca install %s --chain FILE", name))
+		WarnOf(e, []string{reply.GetWarning()})
+		n.warnIfSubjectStays(e, reply.GetCsr())
+		install := suggest.Command("conclave ca install %s --chain FILE", name)
+		if n.present != nil {
+			install += " (add --publish-before 2d, so that relying parties get its CRL first)"
+		}
+		e.Say("have %s signed, then: %s", n.request, install)
 	default:
 		signed, err := c.IssueAuthority(ctx, &n.certificate)
 		if err != nil {
 			return err
 		}
 		warnOfIssue(e, signed)
+		n.warnIfSubjectStays(e, signed.GetCertificate())
 		set.Chain = signed.GetCertificate() + signed.GetChain()
 		if n.autoRenew {
 			return n.installAndOrder(ctx, e, c, set)
 		}
 	}
 	reply, err := c.SetIssuer(ctx, set)
-	defer sayReplaced(e, reply.GetIssuer())
+	defer sayInstalled(e, set, reply.GetIssuer())
 	return e.Show(reply, err)
-}
-
-// inherit gives the next certificate the limits of the present one, but for those that flags name: whoever forgets one must not get an authority for everything.
-func (n *newIssuer) inherit(e *cli.Env, had *vaultpb.Issuer) {
-	at := slices.IndexFunc(had.GetCertificates(), func(c *vaultpb.IssuerCertificate) bool { return c.GetVersion() == had.GetVersion() })
-	if at < 0 || n.request != "" {
-		return
-	}
-	was, next := had.GetCertificates()[at], &n.certificate
-	if !n.given("path-length") && was.PathLength != nil {
-		next.PathLength = min(next.GetPathLength(), was.GetPathLength())
-		if next.GetPathLength() < was.GetPathLength() {
-			e.Say("--path-length was %d, and is %d now; to restore it, repeat the command with --again --path-length %[1]d", was.GetPathLength(),
-				next.GetPathLength())
-		}
-	}
-	for _, limit := range []struct {
-		flag string
-		into *[]string
-		was  []string
-	}{{"permit", &next.Permitted, was.GetPermitted()}, {"exclude", &next.Excluded, was.GetExcluded()}, {"usage", &next.Usages, was.GetUsages()}} {
-		if !n.given(limit.flag) && len(limit.was) > 0 {
-			*limit.into = limit.was
-			e.Say("--%s stays %s; to remove the constraint, pass --%[1]s ''", limit.flag, strings.Join(limit.was, " "))
-		}
-		*limit.into = slices.DeleteFunc(*limit.into, func(text string) bool { return text == "" })
-	}
 }
 
 // makeKey makes the key unless an earlier run has. It returns what the authority has so far, and its key's primary version.
@@ -402,9 +408,7 @@ func (n *newIssuer) checkPlan(ctx context.Context, c *client.Client) error {
 	if n.key.GetIssues() == string(fsm.IssuesX509) {
 		plan.Certificate = &n.certificate
 		plan.AutoRenew = n.autoRenew
-		for _, list := range []*[]string{&n.certificate.Permitted, &n.certificate.Excluded, &n.certificate.Usages} {
-			*list = slices.DeleteFunc(*list, func(text string) bool { return text == "" })
-		}
+		n.dropEmptyTerms()
 		if n.request != "" {
 			plan.Certificate = &vaultpb.IssueAuthorityRequest{Subject: n.certificate.GetSubject()}
 		}
@@ -429,6 +433,7 @@ func issuerURL(origin, name string) string {
 func caInstall(e *cli.Env) *cobra.Command {
 	var file string
 	var unlocker cli.Unlocker
+	set := &vaultpb.SetIssuerRequest{}
 	c := ofIssuer(e, "install NAME", "Install a CA certificate that an external CA has signed", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
@@ -439,13 +444,18 @@ func caInstall(e *cli.Env) *cobra.Command {
 		if len(chain) == 0 {
 			return cli.BadArgument(file+" is empty", "")
 		}
-		reply, err := c.SetIssuer(cmd.Context(), &vaultpb.SetIssuerRequest{RequestId: e.Flags.RequestID, Name: args[0], Chain: string(chain)})
-		defer sayReplaced(e, reply.GetIssuer())
+		if err := checkPublishFirst(cmd.Context(), c, set.GetPublishBefore()); err != nil {
+			return err
+		}
+		set.RequestId, set.Name, set.Chain = e.Flags.RequestID, args[0], string(chain)
+		reply, err := c.SetIssuer(cmd.Context(), set)
+		defer sayInstalled(e, set, reply.GetIssuer())
 		return e.Show(reply, err)
 	})
 	c.Flags().StringVar(&file, "chain", "",
 		"`file` with the chain up to the root: PEM with the CA's certificate first, PKCS #7, or a PKCS #12 trust store")
 	unlocker.Flag(c)
+	publishFlag(c, &set.PublishBefore)
 	cli.Required(c, "chain")
 	return c
 }

@@ -3,8 +3,6 @@ package ca
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/pem"
 	"slices"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
@@ -12,14 +10,13 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/certs/certname"
 )
 
 // onlyOrders reports whether the command gives or ends the standing order of an existing CA, and creates nothing.
 func (n *newIssuer) onlyOrders() bool {
 	creating := []string{
 		"subject", "path-length", "permit", "exclude", "usage", "policy", "issues", "algorithm", "class", "parent", "request",
-		"publish", "again",
+		"publish", "again", "publish-before",
 	}
 	return n.given("auto-renew") && !slices.ContainsFunc(creating, n.given)
 }
@@ -31,7 +28,7 @@ func (n *newIssuer) order(ctx context.Context, e *cli.Env, c *client.Client, req
 		return cli.BadArgument("--life has no effect when you end the order", "")
 	}
 	reply, err := c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{
-		RequestId: requestID, Name: name, AutoRenew: &n.autoRenew, RenewalLife: n.certificate.GetLife(),
+		RequestId: requestID, Name: name, AutoRenew: &n.autoRenew, RenewalLife: n.orderLife,
 	})
 	if err != nil {
 		return err
@@ -43,6 +40,10 @@ func (n *newIssuer) order(ctx context.Context, e *cli.Env, c *client.Client, req
 	case order.GetObstacle() != "":
 		e.Say("warning: %s cannot renew itself: %s", name, order.GetObstacle())
 	}
+	if n.autoRenew && n.given("auto-renew") {
+		defer e.Say("each renewal has a new key, subject and CRL, so relying parties must trust the root, and those that read CRLs "+
+			"from a file must fetch this one daily: %s", crlSource(reply.GetIssuer()))
+	}
 	return e.Show(reply, nil)
 }
 
@@ -52,7 +53,7 @@ func (n *newIssuer) installAndOrder(ctx context.Context, e *cli.Env, c *client.C
 	if err != nil {
 		return err
 	}
-	defer sayReplaced(e, reply.GetIssuer())
+	defer sayInstalled(e, set, reply.GetIssuer())
 	n.created = false
 	if err = n.order(ctx, e, c, ""); err != nil {
 		e.Say("%s has its certificate, but does not renew itself yet; to continue: %s", set.GetName(),
@@ -66,35 +67,9 @@ func (n *newIssuer) inheritOrder(e *cli.Env, had *vaultpb.IssuerRenewal) {
 	if had == nil || n.certificate.GetName() == n.key.GetName() { // a root or a request
 		return
 	}
-	n.certificate.Life = cmp.Or(n.certificate.GetLife(), had.GetLife())
+	n.orderLife = cmp.Or(n.orderLife, had.GetLife())
 	if !n.given("auto-renew") {
 		n.autoRenew = true
 		e.Say("--auto-renew stays, and uses your rights from now on; to end it, pass --auto-renew=false")
 	}
-}
-
-// inheritSubject gives the next certificate of an intermediate CA the present subject, unless flags name one.
-func (n *newIssuer) inheritSubject(ctx context.Context, c *client.Client) error {
-	if n.given("subject") || (!n.given("parent") && !n.given("request")) {
-		return nil
-	}
-	reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: n.key.GetName()})
-	if k := kind.Of(err); err != nil && k != kind.NotFound && k != kind.Denied {
-		return err
-	}
-	for _, had := range reply.GetIssuer().GetCertificates() {
-		block, _ := pem.Decode([]byte(had.GetChain()))
-		if block == nil || had.GetVersion() != reply.GetIssuer().GetVersion() {
-			continue
-		}
-		own, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return err
-		}
-		parts, _ := certname.Decode(own.RawSubject) // if it cannot be read, the command asks for --subject
-		for _, a := range slices.Concat(parts...) {
-			n.certificate.Subject = append(n.certificate.Subject, &vaultpb.Label{Name: a.Type, Value: a.Value})
-		}
-	}
-	return nil
 }

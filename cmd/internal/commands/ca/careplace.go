@@ -1,20 +1,195 @@
 package ca
 
 import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
+	"github.com/conclave-vault/conclave/vault/issuer"
 )
+
+// termFlags override the terms that a replacement inherits. The URIs have no flag.
+var termFlags = map[issuer.Term]string{
+	issuer.TermSubject: "subject", issuer.TermLife: "life", issuer.TermPathLength: "path-length", issuer.TermPermitted: "permit",
+	issuer.TermExcluded: "exclude", issuer.TermUsages: "usage", issuer.TermPolicies: "policy",
+}
+
+// waiting returns the certificate of the version that publishes its CRL and does not issue yet, or nil.
+func waiting(i *vaultpb.Issuer) *vaultpb.IssuerCertificate {
+	for _, c := range slices.Backward(i.GetCertificates()) {
+		if c.GetIssuesFrom() != nil {
+			return c
+		}
+	}
+	return nil
+}
+
+// readPresent finds the certificate under which the CA issues, if it exists and has one.
+func (n *newIssuer) readPresent(ctx context.Context, c *client.Client) error {
+	if n.key.GetIssues() != string(fsm.IssuesX509) {
+		return nil
+	}
+	reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: n.key.GetName()})
+	if err != nil && n.given("subject") { // makeKey reports what matters of it
+		return nil
+	}
+	if k := kind.Of(err); err != nil && k != kind.NotFound && k != kind.Denied {
+		return err
+	}
+	for _, had := range reply.GetIssuer().GetCertificates() {
+		if block, _ := pem.Decode([]byte(had.GetChain())); block != nil && had.GetVersion() == reply.GetIssuer().GetVersion() {
+			n.presentIsRoot = strings.Count(had.GetChain(), "-----BEGIN") == 1
+			n.present, err = x509.ParseCertificate(block.Bytes)
+			return err
+		}
+	}
+	return nil
+}
+
+// inheritsSubject is false for an intermediate without a parent, which must not become a root by an omission.
+func (n *newIssuer) inheritsSubject() bool {
+	return n.present != nil && !n.given("subject") && (n.given("parent") || n.given("request") || n.presentIsRoot)
+}
+
+// inherit has the node take each term without a flag from the present certificate. A node of release 0.6 cannot, and would sign
+// a CA without limits, so the fields have the present values too.
+func (n *newIssuer) inherit(e *cli.Env) {
+	defer n.dropEmptyTerms()
+	if n.present == nil {
+		return
+	}
+	next := &n.certificate
+	if n.inheritsSubject() {
+		parts, _ := certname.Decode(n.present.RawSubject) // the node refuses a subject that cannot be read
+		for _, a := range slices.Concat(parts...) {
+			next.Subject = append(next.Subject, &vaultpb.Label{Name: a.Type, Value: a.Value})
+		}
+	}
+	if n.request != "" {
+		return
+	}
+	for _, term := range issuer.Terms() {
+		if flag := termFlags[term]; flag == "" || !n.given(flag) {
+			next.Inherit = append(next.Inherit, string(term))
+		}
+	}
+	was := issuer.LimitsOf(n.present)
+	next.Uris = was.URIs
+	if n.presentIsRoot == (next.GetName() == next.GetKey()) {
+		next.Life = cmp.Or(n.orderLife, durationpb.New(issuer.LifeOf(n.present)))
+	}
+	if !n.given("path-length") && n.present.MaxPathLen >= 0 {
+		next.PathLength = was.PathLength
+	}
+	keep := func(flag string, into *[]string, had []string) {
+		if !n.given(flag) && len(had) > 0 {
+			*into = had
+			e.Say("--%s stays %s; to remove the constraint, pass --%[1]s ''", flag, strings.Join(had, " "))
+		}
+	}
+	keep("permit", &next.Permitted, was.Permitted)
+	keep("exclude", &next.Excluded, was.Excluded)
+	keep("usage", &next.Usages, was.Usages)
+	keep("policy", &next.Policies, was.Policies)
+}
+
+// dropEmptyTerms removes the empty values by which flags ask for no constraint.
+func (n *newIssuer) dropEmptyTerms() {
+	next := &n.certificate
+	for _, list := range []*[]string{&next.Permitted, &next.Excluded, &next.Usages, &next.Policies} {
+		*list = slices.DeleteFunc(*list, func(text string) bool { return text == "" })
+	}
+}
+
+// warnIfSubjectStays notices a node of release 0.6 by the certificate, or the request, that it has made for a new key.
+func (n *newIssuer) warnIfSubjectStays(e *cli.Env, text string) {
+	block, _ := pem.Decode([]byte(text))
+	if block == nil || !n.inheritsSubject() || bytes.Contains(block.Bytes, n.present.RawSubjectPublicKeyInfo) {
+		return
+	}
+	var subject string
+	if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+		subject = c.Subject.String()
+	} else if r, err := x509.ParseCertificateRequest(block.Bytes); err == nil {
+		subject = r.Subject.String()
+	}
+	if subject == n.present.Subject.String() {
+		e.Say("warning: a node of release 0.6 or earlier has kept the subject; see: conclave help ca-same-subject")
+	}
+}
+
+func publishFlag(c *cobra.Command, into **durationpb.Duration) {
+	c.Flags().Var(cli.Period{Into: into}, "publish-before",
+		"publish the new key version's CRL for this long before it issues, such as 2d; the old version issues in the meantime")
+}
+
+// checkPublishFirst comes before anything is signed. A node of release 0.6 would ignore the wait, and switch at once.
+func checkPublishFirst(ctx context.Context, c *client.Client, wait *durationpb.Duration) error {
+	if wait == nil {
+		return nil
+	}
+	if err := fsm.ValidPublication(wait.AsDuration()); err != nil {
+		return cli.BadArgument("--publish-before: "+err.Error(), "--publish-before 2d")
+	}
+	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	if err != nil {
+		return err
+	}
+	if level := status.GetFeatureLevel(); level < fsm.GenerationsLevel {
+		return kind.New(kind.Unsupported,
+			fmt.Sprintf("--publish-before needs feature level %d, and the cluster is at level %d", fsm.GenerationsLevel, level),
+			map[string]string{kind.MetaTry: "conclave help upgrade; or omit it, and have relying parties fetch the CRLs at once"})
+	}
+	return nil
+}
+
+// sayInstalled follows a change of a CA with what its operator must know now, while they are there.
+func sayInstalled(e *cli.Env, set *vaultpb.SetIssuerRequest, i *vaultpb.Issuer) {
+	if i == nil || set.GetChain() == "" {
+		return
+	}
+	switch next := waiting(i); {
+	case set.GetPublishBefore() == nil:
+	case next == nil:
+		e.Say("version %d issues at once, because no other version could issue in the meantime", i.GetVersion())
+	default:
+		e.Say("version %d issues from %s, and version %d until then; to switch earlier: %s", next.GetVersion(),
+			plain.Stamp(next.GetIssuesFrom().AsTime()), i.GetVersion(),
+			suggest.Command("conclave key set-primary %s --version %d", i.GetName(), next.GetVersion()))
+	}
+	sayReplaced(e, i)
+	WarnOf(e, i.GetWarnings())
+}
+
+// crlSource says where verifiers get all CRLs of a CA.
+func crlSource(i *vaultpb.Issuer) string {
+	if i.GetUrl() != "" {
+		return i.GetUrl() + "/-/crls.pem"
+	}
+	return suggest.Command("conclave ca crl %s --chain --out crls.pem", i.GetName())
+}
 
 // sayReplaced tells the operator of a CA with several certified versions where verifiers get all of its CRLs.
 func sayReplaced(e *cli.Env, i *vaultpb.Issuer) {
 	if len(i.GetCertificates()) < 2 {
 		return
 	}
-	source := suggest.Command("conclave ca crl %s --chain", i.GetName())
-	if i.GetUrl() != "" {
-		source = i.GetUrl() + "/-/crls.pem"
-	}
 	e.Say("each key version signs its own CRL, and latest.crl and Vault's crl/pem have only the issuing version's; "+
-		"verifiers that read CRLs from a file need all of them: %s", source)
+		"verifiers that read CRLs from a file need all of them: %s", crlSource(i))
 }
