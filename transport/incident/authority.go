@@ -73,6 +73,9 @@ func (in *inquiry) recordOf(ctx context.Context, serial, chain string) *vaultpb.
 	for page, err := range client.Pages(ctx, in.issuers.ListIssuers, &vaultpb.ListIssuersRequest{}, next) {
 		in.missing("the list of issuers", err)
 		for _, one := range page.GetItems() {
+			if one.GetIssues() != string(fsm.IssuesX509) { // no other kind can be a parent, and a JWT issuer refuses the question
+				continue
+			}
 			found, err := in.issuers.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: one.GetName(), Serial: serial})
 			if kind.Of(err) == kind.NotFound || in.missing("the certificates of "+one.GetName(), err) {
 				continue
