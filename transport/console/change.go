@@ -271,6 +271,9 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 	if view.action == rotate {
 		view.Halted, view.Warnings = v.halted(), afterRotation(view.Key)
 	}
+	if req.GetAction() == vaultpb.KeyAction_KEY_ACTION_SUSPEND {
+		view.Warnings = append(view.Warnings, advice.SuspendsCRLs(v.ctx(), v, req.GetVersion(), view.Key)...)
+	}
 	view.Stops = view.Final || advice.Urgent(req)
 	if advice.Urgent(req) && v.get("dependants") == "" {
 		view.Warnings = append(view.Warnings, advice.Copies(view.Key, req.GetVersion(), req.GetAction())...)

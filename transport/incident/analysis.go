@@ -66,6 +66,7 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 		reply.Warnings = append(reply.Warnings, warning)
 	}
 	reply.Warnings = append(reply.Warnings, advice.Copies(key, 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)...)
+	reply.Warnings = append(reply.Warnings, advice.SuspendsCRLs(ctx, a.issuers, 0, key)...)
 	gaps := rest.Gaps
 	holders, err := a.Holders(ctx, key)
 	if reply.Can = holders.GetItems(); err != nil {

@@ -196,18 +196,25 @@ func (r Reach) Lockdown(ctx context.Context, req *vaultpb.LockdownRequest, refus
 		query.Labels = []string{req.GetLabel()}
 	}
 	n, spared := 0, map[fsm.Who]int{}
+	var issuers []*vaultpb.Key
 	if r.known(r.keys(ctx, query, func(k *vaultpb.Key) {
 		if owner := fsm.ShortName(k.GetOwner()); k.GetLockdown() == "" && req.GetOwner() != "" && namesakes(string(owner), typed) {
 			spared[owner]++
 		}
 		if k.GetLockdown() != "" && (req.GetOwner() == "" || fsm.ShortName(req.GetOwner()).Alike(fsm.ShortName(k.GetOwner()))) {
 			n++
+			if k.GetIssues() != "" {
+				issuers = append(issuers, k)
+			}
 			for _, warning := range advice.Copies(k, 0, vaultpb.KeyAction_KEY_ACTION_SUSPEND) {
 				r.Env.Say("%s", warning)
 			}
 		}
 	})) {
 		r.Env.Say("reached %s that you may read", Amount(n, "key", "keys"))
+	}
+	for _, warning := range advice.SuspendsCRLs(ctx, r.Client, 0, issuers...) {
+		r.Env.Say("%s", warning)
 	}
 	for _, owner := range slices.Sorted(maps.Keys(spared)) {
 		r.Env.Say("warning: NOT REACHED: %s of %s, which is a different identity from %s; to stop those too: %s",

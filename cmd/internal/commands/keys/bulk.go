@@ -136,6 +136,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					suggest.Command("conclave bulk continue %s", path)+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
+			var suspendedIssuers []*vaultpb.Key
 			rotated := impact.Rotations{}
 			classOf := map[string]string{}
 			unmatched := slices.Clone(query.GetClasses())
@@ -161,8 +162,12 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				if action == "suspend" {
 					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
 				}
+				if action == "suspend" && o.Detail == "" && k.GetIssues() != "" {
+					suspendedIssuers = append(suspendedIssuers, k)
+				}
 				plan, classOf[k.GetName()] = append(plan, o), k.GetClass()
 			})
+			warnOfCRLs(cmd.Context(), e, c, 0, suspendedIssuers...)
 			if err == nil && len(plan) > 0 && len(unmatched) > 0 {
 				e.Say("warning: NOTHING REACHED in class %s: none of its keys match", strings.Join(unmatched, ", "))
 				impact.Reach{Env: e, Client: c}.NearKeys(cmd.Context(), unmatched...)

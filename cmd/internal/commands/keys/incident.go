@@ -148,6 +148,7 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	if err != nil {
 		return err
 	}
+	warnOfCRLs(ctx, in.env, in.client, 0, in.key)
 	record := in.survey(ctx, back)
 	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
 	revoke.RefuseSignatures = in.refuse

@@ -80,6 +80,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if retires || preview.Dry {
 			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name, advice.KeyPatience)...)
 		}
+		suspends := ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND
+		if preview.Dry && suspends {
+			before, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: name}) // the preview reports a failure
+			warnOfCRLs(cmd.Context(), e, c, req.GetVersion(), before.GetKey())
+		}
 		if preview.Dry {
 			if err := preview.Show(cmd.Context(), e, c, name, req.GetVersion()); err != nil {
 				return err
@@ -111,7 +116,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			warnOfCopies(e, reply.GetKey(), req)
 			defer warnAfterwards(cmd.Context(), e, c, &vaultpb.ListDependantsRequest{Name: name, Version: req.GetVersion()})
 		}
-		suspends := ch.action == vaultpb.KeyAction_KEY_ACTION_SUSPEND
+		if suspends && reply != nil {
+			defer warnOfCRLs(cmd.Context(), e, c, req.GetVersion(), reply.GetKey()) // deferred, as warnAfterwards is
+		}
 		if suspends && req.GetVersion() == 0 && reply.GetKey().GetState() == "active" {
 			e.Say("warning: this request was already applied, and the key has been resumed since; to suspend it again, leave --request-id out")
 		} else if err == nil && ch.restricts && !e.Structured() {
@@ -178,6 +185,10 @@ func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {
 	for _, warning := range advice.Copies(k, req.GetVersion(), req.GetAction()) {
 		e.Say("%s", warning)
 	}
+}
+
+func warnOfCRLs(ctx context.Context, e *cli.Env, c *client.Client, version uint32, suspended ...*vaultpb.Key) {
+	sayAll(e, advice.SuspendsCRLs(ctx, c, version, suspended...))
 }
 
 func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {
