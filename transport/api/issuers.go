@@ -176,7 +176,7 @@ func (s issuersServer) GetPublished(ctx context.Context, r *vaultpb.GetPublished
 		known = &c
 	}
 	d, err := s.vault.Issuers.Published(ctx, known, fsm.KeyName(r.GetName()), r.GetFile(), r.GetQuery())
-	return &vaultpb.GetPublishedReply{ContentType: d.ContentType, Body: d.Body, Index: d.Index}, err
+	return &vaultpb.GetPublishedReply{ContentType: d.ContentType, Body: d.Body, Index: d.Index, Warnings: d.Warnings}, err
 }
 
 func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
@@ -238,7 +238,11 @@ func issuedReply(c issuer.Certificate, err error) (*vaultpb.IssuedReply, error) 
 	if err != nil {
 		return nil, err
 	}
-	return &vaultpb.IssuedReply{Issued: issuedToPB(c.Issued), Certificate: c.Text, Chain: c.Chain, Warning: c.Warning, Index: c.Index}, nil
+	reply := &vaultpb.IssuedReply{Issued: issuedToPB(c.Issued), Certificate: c.Text, Chain: c.Chain, Warning: c.Warning, Index: c.Index}
+	if a := c.Authority; a != nil {
+		reply.Authority = &vaultpb.RevokedAuthority{Name: string(a.Name), Others: each(a.Others, issuedToPB)}
+	}
+	return reply, nil
 }
 
 func issuedToPB(c *fsm.Issued) *vaultpb.Issued {

@@ -10,6 +10,7 @@ package publish
 
 import (
 	"encoding/base64"
+	"fmt"
 	"io"
 	"net/http"
 	"regexp"
@@ -27,6 +28,13 @@ import (
 const Prefix = "/ca/"
 
 const maxQuery = 32 << 10 // more than the responder takes
+
+const (
+	// warningHeader says what a bundle lacks. The body cannot, because some verifiers refuse text between PEM blocks.
+	warningHeader = "Conclave-Warning"
+	// maxWarning bytes keep the few warnings of a bundle within the 4 KiB that proxies commonly allow for all headers.
+	maxWarning = 500
+)
 
 var path = regexp.MustCompile(`^` + Prefix + `([A-Za-z0-9][^/]*(?:/[A-Za-z0-9][^/]*)*)/([-.].*)$`)
 
@@ -47,8 +55,27 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		w.Header().Set("Content-Type", reply.GetContentType())
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", cacheControl(asked.GetFile()))
+		for _, warning := range reply.GetWarnings() {
+			w.Header().Add(warningHeader, headerValue(warning))
+		}
 		_, _ = w.Write(reply.GetBody()) // who has hung up hears nothing
 	})
+}
+
+// headerValue percent-encodes all but printable ASCII, because a warning quotes the subject of an external certificate.
+func headerValue(text string) string {
+	var value strings.Builder
+	for _, b := range []byte(text) {
+		if value.Len() >= maxWarning {
+			return value.String() + "..."
+		}
+		if b < ' ' || b > '~' || b == '%' {
+			fmt.Fprintf(&value, "%%%02X", b)
+		} else {
+			value.WriteByte(b)
+		}
+	}
+	return value.String()
 }
 
 // cacheControl makes a proxy ask again each time, so that it cannot hide a revocation. For OCSP, RFC 5019 §6.2 forbids no-cache and lists

@@ -1,14 +1,19 @@
 package publish
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 func TestPaths(t *testing.T) {
@@ -53,5 +58,26 @@ func TestNoProxyMayKeepAnAnswer(t *testing.T) {
 	}
 	if got := cacheControl("-/1.crl"); got != "no-cache" {
 		t.Errorf("a CRL has %q", got)
+	}
+}
+
+// warningNode answers every request with a bundle that has warnings. It uses any because gRPC's signature does.
+type warningNode struct {
+	grpc.ClientConnInterface
+	warnings []string
+}
+
+func (n warningNode) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
+	proto.Merge(reply.(proto.Message), &vaultpb.GetPublishedReply{Body: []byte("PEM"), Warnings: n.warnings})
+	return nil
+}
+
+func TestWarningsAreSentInHeaders(t *testing.T) {
+	answer := httptest.NewRecorder()
+	node := warningNode{warnings: []string{"CN=Zürich 1%\r\nX: y", strings.Repeat("a", 2*maxWarning)}}
+	New(node).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/ca/a/-/crls.pem", nil))
+	want := []string{"CN=Z%C3%BCrich 1%25%0D%0AX: y", strings.Repeat("a", maxWarning) + "..."}
+	if got := answer.Header().Values("Conclave-Warning"); !slices.Equal(got, want) || answer.Body.String() != "PEM" {
+		t.Errorf("the headers are %q, and the body is %q", got, answer.Body)
 	}
 }

@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"cmp"
 	"context"
 	"encoding/pem"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -30,7 +32,7 @@ func (i Issuer) lineage(caller *policy.Principal, now fsm.Time) []Issuer {
 				continue
 			}
 			for _, id := range chain.Above {
-				name := fsm.KeyName(id[:max(strings.LastIndex(id, ":"), 0)]) // a restore may have lost the record with this id
+				name := signerOf(id)
 				if slices.ContainsFunc(all, func(had Issuer) bool { return had.Key == name }) {
 					continue
 				}
@@ -146,10 +148,99 @@ func (k *Keeper) bundle(ctx context.Context, i Issuer, caller *policy.Principal,
 		}
 		break
 	}
-	build := k.crls
+	d := Document{ContentType: bundleType, Index: i.State.Applied()}
+	var err error
 	if file == rootsFile {
-		build = k.roots
+		d.Body, err = k.roots(ctx, i, caller)
+	} else if d.Body, err = k.crls(ctx, i, caller); err == nil {
+		d.Warnings = i.missingCRLs(caller, fsm.TimeOf(k.now(ctx)))
 	}
-	body, err := build(ctx, i, caller)
-	return Document{ContentType: bundleType, Body: body, Index: i.State.Applied()}, err
+	return d, err
+}
+
+// missingCRLs says which CRLs a verifier of the CA's certificates needs, and does not find in the caller's bundle.
+//
+// A parent that the caller may not fetch is named only by its subject, which is in the published chain. The warning does not tell
+// it from an external parent.
+func (i Issuer) missingCRLs(caller *policy.Principal, now fsm.Time) (all []string) {
+	const lacksVersion = "the bundle lacks the CRL of version %d of %s, which currently signs none; see: conclave help ca-no-crl"
+	included, silent := map[fsm.Fingerprint]bool{}, map[fsm.Fingerprint]string{}
+	for _, ca := range i.lineage(caller, now) {
+		for _, chain := range ca.Chains {
+			for _, own := range linksOf(chain.Certificates[:1]) {
+				if chain.NotAfter.After(now) && ca.healthAt(now).SignsStatus(chain.Version) {
+					included[own.key] = true
+				} else {
+					silent[own.key] = fmt.Sprintf(lacksVersion, chain.Version, ca.Key)
+				}
+			}
+		}
+	}
+	for _, gap := range i.healthAt(now).Gaps() {
+		all = append(all, fmt.Sprintf(lacksVersion, gap.Version, i.Key))
+	}
+	for _, chain := range i.issuingFirst() {
+		missing := slices.DeleteFunc(linksOf(chain.Certificates[1:]), func(parent link) bool { return included[parent.key] })
+		if len(missing) == 0 || !i.inUse(chain, now) {
+			continue
+		}
+		for _, parent := range missing {
+			warning := cmp.Or(silent[parent.key], fmt.Sprintf("the bundle lacks the CRL of the parent %.200q, which is external or is "+
+				"not published; append that CRL, or have the parent published (conclave ca publish)", parent.subject()))
+			if !slices.Contains(all, warning) {
+				all = append(all, warning)
+			}
+		}
+	}
+	if more := len(all) - maxNamed; more > 0 {
+		all = append(all[:maxNamed], fmt.Sprintf("the bundle lacks more CRLs (%d)", more))
+	}
+	return all
+}
+
+// inUse reports whether verifiers may meet a chain: its version issues, is about to, or has unexpired certificates.
+func (i Issuer) inUse(chain fsm.Chain, now fsm.Time) bool {
+	ca := i.healthAt(now)
+	if !chain.NotAfter.After(now) {
+		return false
+	}
+	if v, _ := i.Record.Version(chain.Version); v.Imported || chain.Version >= ca.Issuing().Version {
+		return true // an imported version has certificates without a record
+	}
+	for range ca.Unexpired(chain.Version) {
+		return true
+	}
+	return false
+}
+
+// unpublishedParents warns the operators of a published CA, because whoever fetches its bundle with curl sees no header.
+func (i Issuer) unpublishedParents() (all []string) {
+	if i.URL == "" {
+		return nil
+	}
+	address, usual := strings.CutSuffix(i.URL, "/ca/"+string(i.Key))
+	if !usual {
+		address = "ADDRESS"
+	}
+	now := i.health().Now
+	for _, chain := range i.issuingFirst() {
+		for _, id := range chain.Above {
+			parent, err := issuerOf(i.State, signerOf(id))
+			if err != nil || parent.URL != "" || !i.inUse(chain, now) {
+				continue
+			}
+			warning := fmt.Sprintf("the published %s of %s lacks the CRL of %s, so nginx refuses valid certificates and OpenVPN misses "+
+				"a revoked CA; publish that CA too: %s", crlsFile, i.Key, parent.Key,
+				suggest.Command("conclave ca publish %s %s", parent.Key, address))
+			if !slices.Contains(all, warning) {
+				all = append(all, warning)
+			}
+		}
+	}
+	return all
+}
+
+// signerOf reads the key's name from a certificate's id, because a restore may have lost the record with that id.
+func signerOf(id string) fsm.KeyName {
+	return fsm.KeyName(id[:max(strings.LastIndex(id, ":"), 0)])
 }

@@ -25,6 +25,8 @@ type Certificate struct {
 	Chain   string // PEM: the issuer's certificate and those above it
 	Warning string
 	Index   uint64
+	// Authority is set only by the revocation of a CA certificate.
+	Authority *RevokedAuthority
 }
 
 // ChainPEM is a chain as files have it.
@@ -263,6 +265,13 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	} else if more > 0 {
 		done.Warning = fmt.Sprintf("other certificates for the same key were also revoked: %d", more)
 	}
-	done.Warning = sentence(done.Warning, i.revokedInVain(done.Issued))
+	if more > 0 { // i is from before those revocations
+		if i, err = issuerOf(k.plane.State(), i.Key); err != nil {
+			return Certificate{}, err
+		}
+	}
+	authority, remaining := i.revokedAuthority(c, r, done.Issued, fsm.TimeOf(k.now(ctx)))
+	done.Authority = authority
+	done.Warning = sentence(done.Warning, i.revokedInVain(done.Issued), remaining)
 	return done, nil
 }

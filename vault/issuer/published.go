@@ -20,6 +20,7 @@ type Document struct {
 	ContentType string
 	Body        []byte
 	Index       uint64
+	Warnings    []string // what a bundle of CRLs lacks
 }
 
 // errUnpublished is all that a stranger hears of a key that has no address, and of a name that is no key's.

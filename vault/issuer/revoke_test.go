@@ -140,6 +140,7 @@ func TestNoCertificateOutlastsTheKeyThatCouldRevokeIt(t *testing.T) {
 // TestAThiefCanPoseAsAProvider whose server is trusted by a root above the stolen authority. A revocation does not end that.
 func TestAThiefCanPoseAsAProvider(t *testing.T) {
 	p := newPKI(t)
+	p.must(p.n1.Set(p.ctx, p.Admin, vaulttest.Request(), "root", new("http://pki.example.com/ca/root"), ""))
 	ca, err := p.n1.Get(p.ctx, p.Admin, "ca")
 	p.must(nil, err)
 	chain := ca.Chains[0].Certificates

@@ -3,24 +3,21 @@ package ca
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/net/netutil"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/publish"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -69,6 +66,7 @@ func caGet(e *cli.Env) *cobra.Command {
 func caRevoke(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RevokeIssuedRequest{}
 	var file string
+	var allVersions bool
 	c := ofIssuer(e, "revoke NAME [SERIAL]", "Revoke a certificate permanently", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
@@ -83,180 +81,137 @@ func caRevoke(e *cli.Env) *cobra.Command {
 		} else {
 			req.Certificate = string(text)
 		}
-		if err := e.Confirm(cmd.Context(),
-			fmt.Sprintf("Certificate %s of %s will be revoked permanently.", cmp.Or(file, req.GetSerial()), args[0])); err != nil {
+		what := fmt.Sprintf("Certificate %s of %s will be revoked permanently.", cmp.Or(file, req.GetSerial()), args[0])
+		if allVersions {
+			if isLeaf(cmd.Context(), c, req) {
+				return cli.BadArgument("--all-versions is for the certificate of a CA, and this is not one; nothing was revoked", "")
+			}
+			what += " So will every other valid certificate of the same CA, from any parent and for any version of its key, " +
+				"including the one that it issues under now."
+		}
+		if err := e.Confirm(cmd.Context(), what); err != nil {
 			return err
 		}
 		reply, err := c.RevokeIssued(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
+		if allVersions {
+			return revokeOthers(cmd.Context(), e, c, req, reply)
+		}
 		warnOfIssue(e, reply)
 		return e.Print(issuedObject(reply))
 	})
 	c.Long = "When the command returns, every node reports the certificate as revoked. Verifiers find out the next time that they check. " +
-		"You can revoke a certificate that you requested. To revoke any other, you need a grant of revoke-issued."
+		"You can revoke a certificate that you requested. To revoke any other, you need a grant of revoke-issued.\n\n" +
+		"A CA that was renewed or replaced has several certificates. Revoking one of them names the others, and --all-versions revokes " +
+		"them too. If that is interrupted, run the same command again."
 	c.Flags().StringVar(&file, "certificate", "", "`file` with the certificate, instead of its serial number")
 	c.Flags().StringVar(&req.Cause, "cause", "", "revocation reason that verifiers see: "+strings.Join(fsm.Causes(), ", "))
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	c.Flags().Uint32Var(&req.ImportedVersion, "imported-version", 0,
 		"imported key `version` that issued SERIAL before its import; the cluster has no record of such certificates")
+	c.Flags().BoolVar(&allVersions, "all-versions", false,
+		"for the certificate of a CA: also revoke that CA's other valid certificates, with the same cause")
 	c.MarkFlagsMutuallyExclusive("certificate", "imported-version")
+	c.MarkFlagsMutuallyExclusive("all-versions", "imported-version")
 	cli.Complete(c, "cause", fsm.Causes()...)
 	e.AsksFirst(c)
 	return c
 }
 
-func fetchPublished(ctx context.Context, c *client.Client, name, file string) ([]byte, error) {
-	reply, err := c.GetPublished(ctx, &vaultpb.GetPublishedRequest{Name: name, File: file})
-	return reply.GetBody(), err
+// isLeaf reports whether the certificate is known not to be a CA's. A caller may have the right to revoke it, but not to read it.
+func isLeaf(ctx context.Context, c *client.Client, req *vaultpb.RevokeIssuedRequest) bool {
+	if req.GetCertificate() == "" {
+		reply, _ := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: req.GetName(), Serial: req.GetSerial()})
+		return reply.GetIssued().GetTemplate() != ""
+	}
+	block, _ := pem.Decode([]byte(req.GetCertificate()))
+	if block == nil {
+		return cli.SshKey.MatchString(req.GetCertificate())
+	}
+	first, err := x509.ParseCertificate(block.Bytes)
+	return err == nil && !first.IsCA
 }
 
-// fetchBundle is fetchPublished for a file that release 0.6 added. An older node answers as if the CA lacked the file,
-// which would send the user looking for a fault in the CA.
-func fetchBundle(ctx context.Context, c *client.Client, name, file string) ([]byte, error) {
-	const levelOfRelease = 5
-	text, err := fetchPublished(ctx, c, name, file)
-	if kind.Of(err) != kind.NotFound {
-		return text, err
-	}
-	status, statusErr := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	_, chainErr := fetchPublished(ctx, c, name, "-/chain.pem")
-	if statusErr != nil || chainErr != nil || status.GetFeatureLevel() >= levelOfRelease {
-		return nil, err
-	}
-	return nil, kind.New(kind.NotFound, "a node of release 0.5 or earlier does not publish "+file+"; ask an upgraded node",
-		map[string]string{kind.MetaTry: "conclave status"})
-}
+// othersRemain begins the last part of a node's warning, which lists the CA's other certificates. It only shortens what is shown.
+const othersRemain = "the CA has other certificates that are still valid"
 
-func caCRL(e *cli.Env) *cobra.Command {
-	var out string
-	var version uint32
-	var der, chain bool
-	c := ofIssuer(e, "crl NAME", "Write a CA's certificate revocation list (CRL)", func(
-		cmd *cobra.Command, c *client.Client, args []string,
-	) error {
-		if chain {
-			lists, err := fetchBundle(cmd.Context(), c, args[0], "-/crls.pem")
-			if err != nil {
-				return err
-			}
-			return writePublic(e, out, lists)
+// revokeOthers revokes the certificates that the first reply names, and those that later replies add. Each is a request of its own,
+// so that its parent checks the caller's rights. One failure does not spare the rest.
+func revokeOthers(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.RevokeIssuedRequest, first *vaultpb.IssuedReply) error {
+	if first.GetAuthority() == nil {
+		warnOfIssue(e, first)
+		return errors.Join(e.Print(issuedObject(first)), kind.New(kind.Unsupported, "only this certificate is revoked, because the node "+
+			"runs release 0.6 or earlier, or does not know it as a CA's; revoke the others by serial number",
+			map[string]string{kind.MetaTry: suggest.Command("conclave ca certificates %s", req.GetName())}))
+	}
+	queue := slices.Clone(first.GetAuthority().GetOthers())
+	tried := map[[2]string]bool{}
+	warn := func(reply *vaultpb.IssuedReply) {
+		warning := reply.GetWarning()
+		untried := func(one *vaultpb.Issued) bool { return !tried[[2]string{one.GetIssuer(), one.GetSerial()}] }
+		if slices.ContainsFunc(reply.GetAuthority().GetOthers(), untried) { // the advice is about to be followed
+			warning, _, _ = strings.Cut(warning, othersRemain)
 		}
-		reply, err := c.GetIssuer(cmd.Context(), &vaultpb.GetIssuerRequest{Name: args[0]})
+		WarnOf(e, []string{strings.TrimSuffix(warning, "; ")})
+	}
+	warn(first)
+	also := []any{}
+	var failures []error
+	for ; len(queue) > 0; queue = queue[1:] {
+		parent, serial := queue[0].GetIssuer(), queue[0].GetSerial()
+		if tried[[2]string{parent, serial}] {
+			continue
+		}
+		tried[[2]string{parent, serial}] = true
+		next := &vaultpb.RevokeIssuedRequest{Name: parent, Serial: serial, Cause: req.GetCause(), Reason: req.GetReason()}
+		reply, err := c.RevokeIssued(ctx, next)
 		if err != nil {
-			return err
-		}
-		versions := []uint32{cmp.Or(version, reply.GetIssuer().GetVersion())}
-		for _, older := range reply.GetIssuer().GetCertificates() {
-			if version == 0 && !der && older.GetVersion() != versions[0] && older.GetNotAfter().AsTime().After(time.Now()) {
-				versions = append(versions, older.GetVersion())
+			e.Say("warning: the revocation of certificate %s of %s failed: %s", serial, parent, cli.OneLine(err.Error()))
+			if failures = append(failures, err); ctx.Err() != nil {
+				break
 			}
+			continue
 		}
-		var lists []byte
-		for n, v := range versions {
-			list, err := fetchPublished(cmd.Context(), c, args[0], fmt.Sprintf("-/%d.crl", v))
-			if n > 0 && kind.Of(err) == kind.NotFound {
-				e.Say("warning: %v", err)
-				continue
-			} else if err != nil {
-				return err
-			}
-			if !der {
-				list = pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: list})
-			}
-			lists = append(lists, list...)
-		}
-		return writePublic(e, out, lists)
-	})
-	c.Long = "Write a CA's certificate revocation list (CRL). PEM output has one CRL for each version of the CA's key whose certificate " +
-		"has not expired. A CRL is valid for seven days."
-	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
-	c.Flags().Var(cli.VersionNumber{Into: &version}, "version", "only the CRL of this key version")
-	c.Flags().BoolVar(&der, "der", false, "write a single CRL in DER instead of PEM")
-	c.Flags().BoolVar(&chain, "chain", false,
-		"add the CRLs of the CAs above it that are published or that you may read, as nginx and openssl -crl_check_all need")
-	c.MarkFlagsMutuallyExclusive("chain", "der")
-	c.MarkFlagsMutuallyExclusive("chain", "version")
-	return c
+		e.Say("also revoked certificate %s of %s", serial, parent)
+		warn(reply)
+		also = append(also, cli.Message(reply.GetIssued().ProtoReflect()))
+		queue = append(queue, reply.GetAuthority().GetOthers()...)
+	}
+	printed := issuedObject(first)
+	if e.Structured() {
+		printed = printed.With("also_revoked", also)
+	}
+	if err := e.Print(printed); err != nil {
+		return err
+	}
+	if len(failures) > 0 {
+		return kind.New(kind.Of(failures[0]), fmt.Sprintf("not all of the CA's certificates are revoked (%d failed); repeat the "+
+			"command, or ask someone who may revoke at that parent", len(failures)), nil)
+	}
+	if err := checkAllRevoked(ctx, c, first.GetAuthority().GetName()); err != nil {
+		return err
+	}
+	e.Say("the CA has no valid certificate left at the parents that you may read")
+	return nil
 }
 
-func caChain(e *cli.Env) *cobra.Command {
-	var out string
-	var root, roots bool
-	c := ofIssuer(e, "chain NAME", "Write a CA's certificate and its chain",
-		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			file, fetch := "-/chain.pem", fetchPublished
-			if root {
-				file = "-/root.pem"
-			} else if roots {
-				file, fetch = "-/roots.pem", fetchBundle
-			}
-			text, err := fetch(cmd.Context(), c, args[0], file)
-			if err != nil {
-				return err
-			}
-			return writePublic(e, out, text)
-		})
-	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
-	c.Flags().BoolVar(&root, "root", false, "only the root, which is what verifiers trust")
-	c.Flags().BoolVar(&roots, "roots", false, "every root that verifiers need: both the old and the new one during a replacement")
-	c.MarkFlagsMutuallyExclusive("root", "roots")
-	return c
-}
-
-// strangersClient shows no credential.
-func strangersClient(e *cli.Env) (*client.Client, error) {
-	cfg, err := e.ConfigOf("", "")
+// checkAllRevoked finds a version whose parent is external, or hidden from the caller. Every revoked version has a warning.
+func checkAllRevoked(ctx context.Context, c *client.Client, name string) error {
+	if name == "" {
+		return nil
+	}
+	reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c, err := client.New(cfg)
-	if err != nil {
-		return nil, cli.BadArgument(err.Error(), "")
+	for _, had := range reply.GetIssuer().GetCertificates() {
+		if had.GetWarning() == "" && had.GetNotAfter().AsTime().After(time.Now()) {
+			return kind.New(kind.Conflict, fmt.Sprintf("version %d of %s still has a certificate from a parent that is external, or that "+
+				"you may not read; have it revoked there", had.GetVersion(), name),
+				map[string]string{kind.MetaTry: suggest.Command("conclave ca show %s", name)})
+		}
 	}
-	return c, nil
-}
-
-// Limits of ca serve, which strangers call.
-const (
-	serveConnections = 1024
-	serveTimeout     = 30 * time.Second
-)
-
-func caServe(e *cli.Env) *cobra.Command {
-	var listen string
-	c := &cobra.Command{
-		Use: "serve", Short: "Serve revocations and certificates to verifiers over plain HTTP", Args: cobra.NoArgs,
-		Long: "Verifiers fetch CRLs and send OCSP requests over plain HTTP, but nodes accept only TLS. This command forwards those requests " +
-			"to any node that responds. It holds no secrets and no state, so you can run several instances wherever verifiers can reach " +
-			"them.\n\n" +
-			"It needs CONCLAVE_ADDR and CONCLAVE_CACERT. It never presents a credential, even if one is configured, so it serves only " +
-			"published CAs.",
-		Example: "  conclave ca serve --listen :80",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := strangersClient(e)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			l, err := net.Listen("tcp", listen)
-			if err != nil {
-				return cli.BadArgument("--listen: "+err.Error(), "")
-			}
-			server := &http.Server{
-				Handler:     http.TimeoutHandler(publish.New(c), serveTimeout/2, "no node of the cluster answers\n"),
-				ReadTimeout: serveTimeout / 3, WriteTimeout: serveTimeout, MaxHeaderBytes: 16 << 10,
-			}
-			defer context.AfterFunc(cmd.Context(), func() { _ = server.Close() })()
-			e.Say("conclave ca serve: ready at http://%s", l.Addr())
-			if err := server.Serve(netutil.LimitListener(l, serveConnections)); !errors.Is(err, http.ErrServerClosed) {
-				return err
-			}
-			return nil
-		},
-	}
-	c.Flags().StringVar(&listen, "listen", "", "`address` to listen on, as host:port")
-	cli.Required(c, "listen")
-	return c
+	return nil
 }
