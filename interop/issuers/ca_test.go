@@ -124,16 +124,20 @@ func TestThePageOnAuthorities(t *testing.T) {
 
 	replace := c.Page(t, "ca.md#ca-replace")
 	replace.Next("key rotate")
-	says(t, c.Run(t, "conclave ca issue pki/servers --template web --name new.example.com --out new; openssl verify -CAfile root.pem -untrusted new.crt -show_chain new.crt"), "Example Servers 2")
+	c.Run(t, `conclave key set-primary pki/servers --version 2
+		conclave ca issue pki/servers --template web --name new.example.com --out new
+		openssl verify -CAfile root.pem -untrusted new.crt -show_chain new.crt | grep -E 'Example Servers [0-9a-f]{6}'`)
 	says(t, c.Run(t, "conclave ca crl pki/servers | grep -c BEGIN"), "2")
 
 	replace.Next("--auto-renew")
 	root := c.Page(t, "ca.md#ca-root")
-	root.Next("Example Root 2")
+	root.Next("key rotate pki/root")
 	says(t, c.Run(t, "grep -c BEGIN root.pem"), "2")
-	says(t, root.Next("Example Servers 3"), "www.crt: OK")
-	says(t, c.Run(t, `conclave ca issue pki/servers --template web --name next.example.com --out next
-		openssl verify -CAfile root.pem -CRLfile crls.pem -crl_check_all -untrusted next.crt -show_chain next.crt`), "Example Root 2")
+	says(t, root.Next("key rotate pki/servers"), "www.crt: OK")
+	c.Run(t, `conclave key set-primary pki/servers --version 3
+		conclave ca issue pki/servers --template web --name next.example.com --out next
+		openssl verify -CAfile root.pem -CRLfile crls.pem -crl_check_all -untrusted next.crt -show_chain next.crt |
+			grep -E 'Example Root [0-9a-f]{6}'`)
 	says(t, c.Refuses(t, "openssl verify -CAfile root.pem -CRLfile crls.pem -crl_check_all -untrusted router.crt router.crt"),
 		"certificate revoked")
 

@@ -80,9 +80,9 @@ func TestARevokedAuthorityStaysSo(t *testing.T) {
 		t.Errorf("its other certificate stays good: %v", err)
 	}
 	refusedWith(t, "certified again", p.authority("ca", issuer.Authority{Issuer: "root"}), "rotate the CA's key")
-	csr, _, err := p.n1.Request(p.ctx, p.Admin, "ca", []fsm.Label{{Name: "CN", Value: "The ca"}})
+	csr, err := p.n1.Request(p.ctx, p.Admin, "ca", []fsm.Label{{Name: "CN", Value: "The ca"}}, false)
 	p.must(nil, err)
-	_, err = p.n1.IssueAuthority(p.ctx, p.Admin, vaulttest.Request(), issuer.Authority{Issuer: "root", Subject: issuer.Subject{CSR: csr}})
+	_, err = p.n1.IssueAuthority(p.ctx, p.Admin, vaulttest.Request(), issuer.Authority{Issuer: "root", Subject: issuer.Subject{CSR: csr.Text}})
 	refusedWith(t, "by a request", err, "generate another key")
 	_, err = p.n1.Set(p.ctx, p.Admin, vaulttest.Request(), "ca", nil, p.underRoot(first))
 	refusedWith(t, "under another root", err, "is revoked")

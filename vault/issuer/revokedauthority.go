@@ -16,8 +16,6 @@ import (
 const (
 	// maxOthers keeps a reply well below the size limit of a message. A caller who revokes these is given the next ones.
 	maxOthers = 1000
-	// staysRevokedLevel is the feature level from which a revoked CA cannot return to another of its certificates.
-	staysRevokedLevel = 6
 )
 
 // RevokedAuthority is the CA whose certificate was revoked. A revocation does not spread to the CA's other certificates, because
@@ -64,7 +62,7 @@ func (i Issuer) revokedAuthority(c policy.Principal, r Revocation, revoked *fsm.
 	}
 	if warning != "" && slices.ContainsFunc(names, func(name fsm.KeyName) bool { return canReturn(s, name, revoked) }) {
 		warning = sentence(warning, fmt.Sprintf("below feature level %d, anyone who may activate, rotate or update the CA's key "+
-			"can make it issue again under those certificates", staysRevokedLevel))
+			"can make it issue again under those certificates", fsm.GenerationsLevel))
 	}
 	return found, warning
 }
@@ -156,7 +154,7 @@ func (i Issuer) unrecordedChains(name fsm.KeyName, now fsm.Time) (n int) {
 // canReturn reports whether a revocation has stopped a CA, and the cluster's level lets the CA move to another certificate.
 func canReturn(s *fsm.State, name fsm.KeyName, revoked *fsm.Issued) bool {
 	signing, has := s.Issuers().Signing(name)
-	if !has || s.FeatureLevel() >= staysRevokedLevel || !revoked.EndsKey() {
+	if !has || s.FeatureLevel() >= fsm.GenerationsLevel || !revoked.EndsKey() {
 		return false
 	}
 	stopping := s.Issuers().RevokedAbove(signing)

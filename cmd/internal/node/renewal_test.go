@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -146,11 +147,14 @@ func (r *renewingCA) verify(l polledLeaf) {
 	_, err := l.own.Verify(options)
 	r.must(err)
 	terms := func(c *x509.Certificate) string {
-		return fmt.Sprint(c.Subject, issuer.LimitsOf(c), c.Policies, c.KeyUsage, c.CRLDistributionPoints, c.NotAfter.Sub(c.NotBefore))
+		return fmt.Sprint(strings.TrimSuffix(c.Subject.String(), " "+certname.Suffix(c.RawSubjectPublicKeyInfo)),
+			issuer.LimitsOf(c), c.Policies, c.KeyUsage, c.CRLDistributionPoints, c.NotAfter.Sub(c.NotBefore))
 	}
 	at := slices.IndexFunc(r.crls, func(crl *x509.RevocationList) bool { return bytes.Equal(crl.AuthorityKeyId, l.own.AuthorityKeyId) })
 	listed := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(l.own.SerialNumber) == 0 }
 	switch day := len(r.leaves); {
+	case !l.ca.Equal(r.first) && bytes.Equal(l.ca.RawSubject, r.first.RawSubject):
+		r.t.Fatalf("day %d: two generations have the subject %s", day, l.ca.Subject)
 	case terms(l.ca) != terms(r.first):
 		r.t.Fatalf("day %d: the CA has %s, and had %s", day, terms(l.ca), terms(r.first))
 	case l.own.NotAfter.Sub(l.own.NotBefore) < renewedLeafLife:
@@ -225,5 +229,42 @@ func TestARenewalWaitsForItsOwnersRightsAndForAnUnseal(t *testing.T) {
 		r.do(fsm.SealCluster{Reason: "test"})
 		r.skip(3)
 		r.hasVersions(2, 1)
+	})
+}
+
+// trust has the rule "corp" name these CAs.
+func (r *renewingCA) trust(cas ...[]byte) {
+	rule := fsm.ForeignAuthority{Name: "corp", Match: "dns:{name}.example.com", Identity: "{name}", MaxLife: time.Hour, Certificates: cas}
+	r.do(fsm.TrustAuthority{Authority: rule})
+}
+
+func TestNeitherARenewalNorASwitchLocksOutTheClustersClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		r := newRenewingCA(w)
+		r.trust(r.first.Raw)
+		r.skip(22)
+		r.hasVersions(1, 1)
+		w.awaitAlert(w.leader(), "renewals-blocked")
+		r.trust(r.first.Raw, r.root.Raw)
+		r.skip(1)
+		w.becomes(time.Hour, "ca", 2, fsm.StatePreActive)
+
+		r.trust(r.first.Raw)
+		for range 4 {
+			r.skip(1)
+		}
+		r.hasVersions(2, 1)
+		if step, _ := policy.BlockedStep(r.state(), r.state().KeyRecord("ca"), fsm.TimeOf(r.now())); !step.Near ||
+			!strings.Contains(step.Obstacle, "version 2 waits, because the trust rule corp") {
+			t.Fatalf("%+v", step)
+		}
+		next, _ := r.state().Issuers().Of("ca").Chain(2)
+		r.trust(r.first.Raw, next.Certificates[0])
+		r.skip(1)
+		w.becomes(time.Hour, "ca", 2, fsm.StateActive)
 	})
 }

@@ -488,6 +488,13 @@ groups:
           summary: "issuers-without-crl: some verifiers refuse the valid certificates, and others accept the revoked ones."
           description: "Run conclave help ca-no-crl."
 
+      - alert: ConclaveIssuersSameSubject
+        expr: max by (job) (conclave_alert{name="issuers-same-subject"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "issuers-same-subject: Java and Mbed TLS refuse valid certificates when they check CRLs, because two CRLs have the same issuer name."
+          description: "Run conclave help ca-same-subject."
+
       - alert: ConclaveStepsStuck
         expr: max by (job) (conclave_alert{name="steps-stuck"}) == 1
         labels: {severity: warning}

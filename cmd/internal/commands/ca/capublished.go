@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
@@ -97,12 +98,14 @@ func caCRL(e *cli.Env) *cobra.Command {
 
 func caChain(e *cli.Env) *cobra.Command {
 	var out string
-	var root, roots bool
+	var root, roots, versions bool
 	c := ofIssuer(e, "chain NAME", "Write a CA's certificate and its chain",
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			var text []byte
 			var err error
 			switch {
+			case versions:
+				text, err = ownCertificates(cmd.Context(), c, args[0])
 			case root:
 				text, err = fetchPublished(cmd.Context(), c, args[0], "-/root.pem")
 			case roots:
@@ -118,8 +121,29 @@ func caChain(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file`")
 	c.Flags().BoolVar(&root, "root", false, "only the root, which is what verifiers trust")
 	c.Flags().BoolVar(&roots, "roots", false, "every root that verifiers need: both the old and the new one during a replacement")
-	c.MarkFlagsMutuallyExclusive("root", "roots")
+	c.Flags().BoolVar(&versions, "versions", false,
+		"only the CA's own certificates, one for each key version in good standing, as a trust rule that names this CA needs")
+	c.MarkFlagsMutuallyExclusive("root", "roots", "versions")
 	return c
+}
+
+// ownCertificates returns the unexpired certificate of each version that has no warning, as a revoked or compromised one has.
+func ownCertificates(ctx context.Context, c *client.Client, name string) (text []byte, _ error) {
+	reply, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range reply.GetIssuer().GetCertificates() {
+		own, _ := pem.Decode([]byte(one.GetChain()))
+		if own != nil && one.GetWarning() == "" && one.GetNotAfter().AsTime().After(time.Now()) {
+			text = append(text, pem.EncodeToMemory(own)...)
+		}
+	}
+	if text == nil {
+		return nil, kind.New(kind.NotFound, name+" has no X.509 certificate in good standing",
+			map[string]string{kind.MetaTry: suggest.Command("conclave ca show %s", name)})
+	}
+	return text, nil
 }
 
 // strangersClient shows no credential.

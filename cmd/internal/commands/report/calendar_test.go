@@ -201,6 +201,7 @@ func TestCalendarHelpTopicsExist(t *testing.T) {
 	for _, kind := range []calendar.Kind{
 		calendar.ExternalCA, calendar.Administrators, calendar.Approvers, calendar.ClusterCA, calendar.NodeCertificate,
 		calendar.HostCertificate, calendar.Disk, calendar.UsageLog, calendar.CA, calendar.Root, calendar.RecipientEnd,
+		calendar.CARenewal,
 		calendar.VersionLimit, calendar.Capacity,
 	} {
 		command := calendar.Entry{Kind: kind, Past: true}.Command()
