@@ -22,6 +22,7 @@ knot_libraries='libknot13:/usr/lib/*/libknot.so.13 libdnssec9:/usr/lib/*/libdnss
 knot_libraries+=' liburcu8:/usr/lib/*/liburcu.so.8 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
 openvpn_libraries='liblzo2-2:/usr/lib/*/liblzo2.so.2 libpkcs11-helper1:/usr/lib/*/libpkcs11-helper.so.1'
 openvpn_libraries+=' libnl-genl-3-200:/usr/lib/*/libnl-genl-3.so.200 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
+x509_verifiers='gnutls-bin:certtool default-jdk-headless:javac libmbedtls-dev:/usr/include/mbedtls/x509_crt.h'
 mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
@@ -57,8 +58,11 @@ part nginx "nginx serves renewed certificates, and zlint accepts what a CA issue
 part jwt "go-oidc verifies the tokens that a cluster issues" package=interop/issuers tests="TestThePageOnJWTs"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
   package=interop/issuers tests="TestThePageOnSSHCertificates" install="$sshd_libraries" unpack="openssh-server:sshd"
-part rollover "sshd, nginx, OpenVPN, OpenSSL and PyJWT refresh daily and judge rightly while issuers replace their keys" \
-  package=interop/rollover install="faketime $pyjwt $sshd_libraries $openvpn_libraries" unpack="openssh-server:sshd nginx openvpn"
+part gnutls "certtool accepts the valid certificates of a renewed CA, and refuses the revoked ones" \
+  package=interop/issuers tests="TestGnuTLSJudgesARenewedCA" install="gnutls-bin:certtool"
+part rollover "OpenSSL, GnuTLS, Java, Mbed TLS, sshd, nginx, OpenVPN and PyJWT judge rightly while issuers replace their keys" \
+  package=interop/rollover install="faketime $x509_verifiers $pyjwt $sshd_libraries $openvpn_libraries" \
+  unpack="openssh-server:sshd nginx openvpn"
 part kubernetes "kube-apiserver's own code encrypts through the KMS plugin" \
   package=interop/kubernetes \
   tests="TestThePage TestAPIServersStartWhileTheLeaderFails TestAControlPlaneRestartsWithOneNodeOfThree" \

@@ -1,10 +1,12 @@
 package node
 
 import (
+	"encoding/pem"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,50 +17,47 @@ import (
 )
 
 const (
-	recordedDays  = 20
+	recordedSteps = 43
 	recordingStep = 12 * time.Hour
-	// The first root expires during the recording. A person creates the next one, and a renewal must move below it.
-	firstRootLife = "18d"
-	// These are numbers of steps.
-	abruptRotationAt = 3
-	rootReplacedAt   = 7
+	// leafSteps is for how many steps after its own a certificate is valid.
+	leafSteps = 4
+	// siblingsRevokedAt is the step after the first switch of a middle CA, so that its old version has to list the revocation.
+	siblingsRevokedAt = 11
 )
 
 // TestRecordRollovers records, for interop/rollover, what a cluster issues and publishes while its issuers replace their keys.
 //
 // CONCLAVE_RECORDING names a directory that has the SSH key id.pub. It gets a directory for each step, named by its Unix
-// time. The issuers below ahead/ are left to the scheduler. Those below abrupt/ are rotated without publishing ahead.
+// time, and below that one for each family of issuers. The package comment of interop/rollover describes the files.
 func TestRecordRollovers(t *testing.T) {
 	dir := os.Getenv("CONCLAVE_RECORDING")
 	if dir == "" {
 		t.Skip("interop/rollover runs this test")
 	}
 	inWorld(t, func(w *world) {
-		r := recorder{company: foundCompany(w, rand.New(rand.NewPCG(1, 1)), 1), top: dir}
-		r.createIssuers()
-		var previous string
-		for n := range int(recordedDays * oneDay / recordingStep) {
-			switch n {
-			case abruptRotationAt:
-				r.rotateAbruptly()
-			case rootReplacedAt:
-				r.do("key rotate root")
-				r.do("ca create root --subject CN=Root2")
-				r.do("ca create abrupt/x509 --parent root --subject CN=abrupt --again")
-				r.do("ca create ahead/x509 --auto-renew --life 90d") // below the first root alone, a renewal would be blocked
+		trap := newRenewalTrap(w, "ahead/middle", "ahead/x509")
+		r := &recorder{company: foundCompany(w, rand.New(rand.NewPCG(1, 1)), 3), top: dir, trap: trap}
+		r.createFamilies()
+		for n := range recordedSteps {
+			r.steps = append(r.steps, filepath.Join(dir, fmt.Sprint(time.Now().Unix())))
+			for _, f := range r.families {
+				r.must(os.MkdirAll(r.file(n, f, ""), 0o700))
 			}
-			step := filepath.Join(dir, fmt.Sprint(time.Now().Unix()))
-			for _, family := range recordedFamilies {
-				r.issue(family, filepath.Join(step, family))
-				if previous != "" { // after a switch, this revokes a certificate of the old version
-					r.revoke(family, filepath.Join(previous, family))
-				}
-				r.fetch(family, filepath.Join(step, family))
+			r.awaitScheduleAndKill()
+			for _, f := range r.families {
+				r.continueRunbook(f)
+				r.issue(f)
+				r.revoke(f)
+				r.fetch(f)
 			}
-			previous = step
 			r.idle(recordingStep)
 		}
-		for _, name := range []fsm.KeyName{"ahead/x509", "ahead/ssh", "ahead/jwt"} {
+		for _, f := range r.families {
+			if len(f.runbook) > 0 {
+				t.Errorf("%s: the runbook still waits to %s", f.name, f.runbook[0].what)
+			}
+		}
+		for _, name := range []fsm.KeyName{"ahead/middle", "ahead/x509", "ahead/ssh", "ahead/jwt"} {
 			k := r.state().KeyRecord(name)
 			if k.Primary < 3 || k.Versions[1].State < fsm.StateDeactivated {
 				t.Errorf("%s has not completed two rollovers:\n%s", name, r.do("key show "+string(name)))
@@ -67,91 +66,118 @@ func TestRecordRollovers(t *testing.T) {
 	})
 }
 
-var recordedFamilies = []string{"ahead", "abrupt"}
-
 type recorder struct {
 	*company
-	top string
+	top      string
+	steps    []string // their directories, up to the present one
+	families []*recordedFamily
+	external *externalRoot
+
+	trap        *renewalTrap
+	killAgainAt int // a step; 0: none
 }
 
-func (r recorder) createIssuers() {
-	const publish = " --publish https://vault.invalid"
-	r.do("class create ahead --rotate-every 156h --publish-before 2d")
-	r.do("class create abrupt")
-	r.do("ca create root --subject CN=Root --life " + firstRootLife + publish)
-	for _, family := range recordedFamilies {
-		for _, line := range []string{
-			"ca create FAMILY/x509 --class FAMILY --parent root --subject CN=FAMILY" + publish,
-			"ca create FAMILY/ssh --class FAMILY --issues ssh" + publish,
-			"ca create FAMILY/jwt --class FAMILY --issues jwt" + publish,
-			"ca template set FAMILY/x509 t --allow dns:*.example.com --usage client --life 49h",
-			"ca template set FAMILY/ssh t --allow user:bob --life 49h",
-			"ca template set FAMILY/jwt t --allow sub:bob --allow aud:api --life 23h",
-		} {
-			r.do(strings.ReplaceAll(line, "FAMILY", family))
+func (r *recorder) step() int { return len(r.steps) - 1 }
+
+func (r *recorder) file(step int, f *recordedFamily, name string) string {
+	return filepath.Join(r.steps[step], f.name, name)
+}
+
+// run runs command lines, in which FAMILY stands for the family's name.
+func (r *recorder) run(f *recordedFamily, lines ...string) {
+	r.t.Helper()
+	for _, line := range lines {
+		r.do(strings.ReplaceAll(line, "FAMILY", f.name))
+	}
+}
+
+func (r *recorder) issue(f *recordedFamily) {
+	const leaf = " --template t --name cn:www.example.com --out "
+	for _, name := range []string{"valid", "revoked"} {
+		out := r.file(r.step(), f, name)
+		r.run(f, "ca issue FAMILY/x509"+leaf+out)
+		if f.sshAndJWT {
+			r.run(f, fmt.Sprintf("ca ssh FAMILY/ssh --template t --public-key %s/id.pub --out %s.pub", r.top, out))
+		}
+	}
+	if f.sshAndJWT {
+		r.run(f, "ca token FAMILY/jwt --template t --out "+r.file(r.step(), f, "valid.jwt"))
+	}
+	if f.revokeSibling != nil && r.step() < siblingsRevokedAt {
+		r.run(f, "ca issue FAMILY/sibling"+leaf+r.file(r.step(), f, "sibling"))
+	}
+	if r.step() == 1 {
+		r.run(f, "ca issue FAMILY/x509 --template t --name www.example.com --out "+r.file(1, f, "nameless"))
+	}
+}
+
+// revoke revokes credentials of the step before. After a switch, they are those of the old version.
+func (r *recorder) revoke(f *recordedFamily) {
+	if r.step() == 0 {
+		return
+	}
+	note := func(credential string) {
+		r.must(os.WriteFile(credential+".revoked-at", fmt.Append(nil, r.step()), 0o600))
+	}
+	credential := r.file(r.step()-1, f, "revoked")
+	r.run(f, "ca revoke FAMILY/x509 --yes --certificate "+credential+".crt")
+	if f.sshAndJWT {
+		r.run(f, "ca revoke FAMILY/ssh --yes --certificate "+credential+".pub")
+	}
+	note(credential)
+	if f.revokeSibling != nil && r.step() == siblingsRevokedAt {
+		f.revokeSibling()
+		for issued := range siblingsRevokedAt {
+			note(r.file(issued, f, "sibling"))
 		}
 	}
 }
 
-func (r recorder) rotateAbruptly() {
-	for _, kind := range []string{"x509", "ssh", "jwt"} {
-		r.do("key rotate abrupt/" + kind)
-	}
-	r.do("ca create abrupt/x509 --parent root --subject CN=abrupt")
-}
-
-func (r recorder) issue(family, dir string) {
-	r.must(os.MkdirAll(dir, 0o700))
-	for _, name := range []string{"valid", "revoked"} {
-		out := filepath.Join(dir, name)
-		r.do(fmt.Sprintf("ca issue %s/x509 --template t --name cn:www.example.com --out %s", family, out))
-		r.do(fmt.Sprintf("ca ssh %s/ssh --template t --public-key %s/id.pub --out %s.pub", family, r.top, out))
-	}
-	r.do(fmt.Sprintf("ca issue %s/x509 --template t --name www.example.com --out %s/nameless", family, dir))
-	r.do(fmt.Sprintf("ca token %s/jwt --template t --out %s/valid.jwt", family, dir))
-}
-
-func (r recorder) revoke(family, dir string) {
-	r.do(fmt.Sprintf("ca revoke %s/x509 --yes --certificate %s/revoked.crt", family, dir))
-	r.do(fmt.Sprintf("ca revoke %s/ssh --yes --certificate %s/revoked.pub", family, dir))
-}
-
 // fetch saves the published files as a relying party gets them: without a credential.
-func (r recorder) fetch(family, dir string) {
+func (r *recorder) fetch(f *recordedFamily) {
 	api, err := client.New(client.Config{Addresses: []string{r.anyNode()}, CACert: r.ca, Dial: r.net.Host("10.0.2.1").Dial})
 	r.must(err)
 	defer func() { r.must(api.Close()) }()
-	save := func(issuer, file, as string) {
-		reply, err := api.GetPublished(r.ctx(), &vaultpb.GetPublishedRequest{Name: issuer, File: "-/" + file})
+	get := func(issuer, file string) []byte {
+		reply, err := api.GetPublished(r.ctx(), &vaultpb.GetPublishedRequest{Name: f.name + "/" + issuer, File: "-/" + file})
 		r.must(err)
-		r.must(os.WriteFile(filepath.Join(dir, as), reply.GetBody(), 0o600))
+		return reply.GetBody()
 	}
-	for _, path := range []string{"x509/crls.pem", "x509/roots.pem", "x509/latest.crl", "ssh/ca.pub", "ssh/revoked.krl", "jwt/jwks.json"} {
-		kind, file, _ := strings.Cut(path, "/")
-		save(family+"/"+kind, file, file)
+	save := func(file string, content []byte) { r.must(os.WriteFile(r.file(r.step(), f, file), content, 0o600)) }
+	save("roots.pem", get("x509", "roots.pem"))
+	save("crls.pem", get("x509", "crls.pem"))
+	latest := crlAsPEM(get("x509", "latest.crl"))
+	var appended []byte
+	if f.parent == "" {
+		appended = r.external.crl()
+	} else {
+		latest = slices.Concat(latest, get(f.parent, "crls.pem"))
 	}
-	save("root", "crls.pem", "root-crls.pem")
+	if f.revokeSibling != nil && r.step() < siblingsRevokedAt+leafSteps {
+		appended = slices.Concat(appended, crlAsPEM(get("sibling", "latest.crl")))
+	}
+	save("latest.pem", latest)
+	save("appended.pem", appended)
+	if f.sshAndJWT {
+		save("ca.pub", get("ssh", "ca.pub"))
+		save("revoked.krl", get("ssh", "revoked.krl"))
+		save("jwks.json", get("jwt", "jwks.json"))
+	}
 }
 
+func crlAsPEM(der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der}) }
+
 // idle stands for time in which the cluster runs. The log gets the hourly entries of an idle cluster, because a longer
-// silence would be an outage, which restarts each publication.
-func (r recorder) idle(d time.Duration) {
+// silence would be an outage, which restarts each publication. A node that was killed is back afterwards.
+func (r *recorder) idle(d time.Duration) {
 	begun := time.Now()
-	node := fsm.ActorOf(r.clusterID(), fsm.RoleNode, string(r.leader().id))
 	for passed := time.Hour; passed <= d; passed += time.Hour {
-		entry, err := fsm.EncodeEntry(fsm.Entry{Actor: node, Command: fsm.KeepTime{}}.Stamped(fsm.TimeOf(begun.Add(passed))))
-		r.must(err)
-		_, _, err = r.leader().cluster.Propose(r.ctx(), entry)
-		r.must(err)
+		r.keepTime(begun.Add(passed))
 	}
-	r.stopAll()
-	time.Sleep(d) // of the bubble's clock
-	r.start(r.ids()[0])
-	r.serving(1)
-	r.within(time.Minute, "the clock is believed", func() bool { return r.leader().vault.Control.Clock.Fit(r.ctx()) == nil })
-	r.within(time.Minute, "the node has unsealed itself", func() bool {
-		_, code := r.command("ca crl root", func() bool { return false })
-		return code == 0
-	})
-	r.awaitSchedule()
+	r.stopFor(d)
+	r.onlyNode = ""
+	r.awaitClocks()
+	for _, p := range r.live() {
+		r.within(time.Minute, "the node has unsealed itself", func() bool { return p.vault.Seal.MayUse(p.replica.State()) == nil })
+	}
 }

@@ -13,6 +13,7 @@ http {
     ssl_client_certificate $TRUST/roots.pem;
     ssl_crl $CRLS;
     ssl_verify_client on;
+    ssl_verify_depth 2;
     error_page 495 /verdict;
     return 200 \$ssl_client_verify;
   }
