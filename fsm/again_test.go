@@ -273,7 +273,7 @@ var takenAgain = map[fsm.Action]fsm.Command{
 
 	fsm.ActionWithdrawSignOff: fsm.WithdrawSignOff{Name: "k"},
 	fsm.ActionEndRenewal:      fsm.EndRenewal{Key: "k"},
-	"key.stop-issuing":        fsm.StopIssuing{Key: "k", At: opening.Add(aDay)},
+	"key.stop-issuing":        fsm.StopIssuing{Key: "k"},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 

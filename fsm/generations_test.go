@@ -16,10 +16,9 @@ func newGenerations(t *testing.T) renewing {
 	return s
 }
 
-// revoke revokes the certificate of a version at its parent, a moment after everything before.
+// revoke revokes the certificate of a version at its parent. No time passes, so only the order of entries counts.
 func (s renewing) revoke(name fsm.KeyName, v fsm.Version, cause fsm.Cause) []fsm.Event {
 	s.t.Helper()
-	s.pass(time.Second)
 	issuers := s.m.State().Issuers()
 	chain, _ := issuers.Of(name).Chain(v)
 	parent, serial, _ := strings.Cut(chain.Above[0], ":")
@@ -27,7 +26,6 @@ func (s renewing) revoke(name fsm.KeyName, v fsm.Version, cause fsm.Cause) []fsm
 	if r.Code != fsm.CodeOK {
 		s.t.Fatal(r)
 	}
-	s.pass(time.Second)
 	return events
 }
 

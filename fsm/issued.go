@@ -76,8 +76,9 @@ type Issued struct {
 	At         Time   `cbor:"10,keyasint,omitempty"`
 	RevokedAt  Time   `cbor:"11,keyasint,omitempty"`
 	Cause      Cause  `cbor:"12,keyasint,omitempty"`
-	Barrier    uint64 `cbor:"13,keyasint,omitempty"` // index of the revocation
-	Withdrawer Actor  `cbor:"14,keyasint,omitempty"` // its holder, if the revocation is only his word
+	Barrier    uint64 `cbor:"13,keyasint,omitempty"`           // index of the revocation
+	Withdrawer Actor  `cbor:"14,keyasint,omitempty"`           // its holder, if the revocation is only his word
+	Index      uint64 `cbor:"15,keyasint,omitempty" level:"6"` // of its entry, for a CA certificate; see Issuer.StoppedAt
 }
 
 // ID is KEY:SERIAL.
@@ -245,6 +246,10 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 		return refuse(CodeExists, "key %s has already issued serial %s: try again", k.Name, c.Serial)
 	}
 	c.By, c.At, c.RevokedAt, c.Cause, c.Barrier, c.Withdrawer = x.entry.Actor, s.now, 0, "", 0, ""
+	c.Index = 0
+	if c.Template == "" && s.FeatureLevel() >= GenerationsLevel {
+		c.Index = x.index
+	}
 	own, _ := s.issuedCounts.Get(string(c.By))
 	var ended []*Issued
 	s.issuedEnds.Scan(func(_ string, old *Issued) bool {

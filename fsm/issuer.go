@@ -110,8 +110,8 @@ type Issuer struct {
 	// Revocations counts all that there ever were. RevokedAt is the time of the last one.
 	Revocations uint64 `cbor:"5,keyasint,omitempty"`
 	RevokedAt   Time   `cbor:"6,keyasint,omitempty"`
-	// StoppedAt is when the certificate under which it issued was last revoked. See StopIssuing.
-	StoppedAt Time `cbor:"7,keyasint,omitempty" level:"6"`
+	// StoppedAt is the index of the last StopIssuing. A time would not do, because the log's time can stand still.
+	StoppedAt uint64 `cbor:"7,keyasint,omitempty" level:"6"`
 }
 
 // Chain is the certificate of one version of a key, and those above it. The node that is called has parsed them; replicas do not, because what a parser accepts changes with its release.

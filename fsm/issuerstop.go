@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 )
 
@@ -19,7 +18,6 @@ const actionStopIssuing Action = "key.stop-issuing"
 type StopIssuing struct {
 	Key     KeyName `cbor:"1,keyasint,omitempty"`
 	Revoked string  `cbor:"2,keyasint,omitempty"` // see Issued.ID
-	At      Time    `cbor:"3,keyasint,omitempty"` // of the revocation
 }
 
 func (c StopIssuing) key() KeyName { return c.Key }
@@ -43,30 +41,25 @@ func (c StopIssuing) replay(r *restore) Taken {
 }
 
 func (c StopIssuing) stop(x *execution) {
-	issuers := x.state.Issuers()
-	is := *issuers.Of(c.Key)
-	is.StoppedAt = max(is.StoppedAt, c.At)
+	is := *x.state.Issuers().Of(c.Key)
+	is.StoppedAt = x.index
 	is.Chains = slices.Clone(is.Chains)
-	for n, chain := range is.Chains {
-		own := issuers.recordOf(chain)
-		is.Chains[n].Barred = own == nil || !own.At.After(is.StoppedAt)
+	for n := range is.Chains {
+		is.Chains[n].Barred = true
 	}
 	is.put(x)
 	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
 }
 
 // stopRevoked stops each CA whose issuing chain has a certificate that is ended, and that the filter accepts.
-func (x *execution) stopRevoked(concerned func(*Issued) (at Time, is bool)) {
+func (x *execution) stopRevoked(concerned func(*Issued) bool) {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
 		chain, _ := issuers.Signing(one.Key)
 		for _, id := range chain.Above {
 			above, has := x.state.issued.Get(id)
-			if chain.Barred || !has || !issuers.endsCA(above) {
-				continue
-			}
-			if at, is := concerned(above); is {
-				StopIssuing{Key: one.Key, Revoked: id, At: at}.stop(x)
+			if has && !chain.Barred && issuers.endsCA(above) && concerned(above) {
+				StopIssuing{Key: one.Key, Revoked: id}.stop(x)
 				break
 			}
 		}
@@ -78,14 +71,12 @@ func (x *execution) stopAfter(revoked *Issued) {
 	if x.state.FeatureLevel() < GenerationsLevel || x.alone || revoked.Template != "" || revoked.Cause == causeSuperseded {
 		return
 	}
-	x.stopRevoked(func(above *Issued) (Time, bool) {
-		return x.state.now, above.Key == revoked.Key && above.Subject == revoked.Subject
-	})
+	x.stopRevoked(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
 }
 
 // stopAtRaise stops the CAs that were revoked below GenerationsLevel, and have not issued under another certificate since.
 func (x *execution) stopAtRaise() {
-	x.stopRevoked(func(above *Issued) (Time, bool) { return cmp.Or(above.RevokedAt, x.state.now), true })
+	x.stopRevoked(func(*Issued) bool { return true })
 }
 
 // endsCA reports whether a CA certificate, or another one for its key, is revoked for any cause but its replacement.
@@ -105,14 +96,14 @@ func (c Chain) MayIssue(s *State) error {
 // checkAfterStop refuses a chain that would put a revoked CA back into service without a new signature by a parent.
 // Replicas cannot date the signature of an external CA, so they refuse only those of its certificates that they know.
 func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
-	if i.StoppedAt.IsZero() {
+	if i.StoppedAt == 0 {
 		return nil
 	}
 	own := is.recordOf(next)
 	known := func(had Chain) bool { return had.Barred && bytes.Equal(had.Certificates[0], next.Certificates[0]) }
-	if slices.ContainsFunc(i.Chains, known) || (own != nil && !own.At.After(i.StoppedAt)) {
-		return refuse(CodeState, "this certificate was signed before %s was revoked, on %s: have a parent sign a new one "+
-			"(conclave help ca-revoked)", i.Key, stamp(i.StoppedAt))
+	if slices.ContainsFunc(i.Chains, known) || (own != nil && own.Index < i.StoppedAt) {
+		return refuse(CodeState, "this certificate was signed before %s was stopped: have a parent sign a new one "+
+			"(conclave help ca-revoked)", i.Key)
 	}
 	if len(next.Certificates) == 1 {
 		return is.MayBecomeRoot(i.Key)

@@ -326,7 +326,7 @@ func checkCommonName(subject []byte) error {
 }
 
 // draft is the certificate, but for its dates.
-func (a Authority) draft(public crypto.PublicKey, subject []byte) (*x509.Certificate, error) {
+func (a Authority) draft(public crypto.PublicKey, subject []byte, by authority) (*x509.Certificate, error) {
 	c := &x509.Certificate{
 		PublicKey: public, IsCA: true, BasicConstraintsValid: true, MaxPathLen: int(a.PathLength), MaxPathLenZero: a.PathLength == 0,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature, PermittedDNSDomainsCritical: true,
@@ -349,8 +349,8 @@ func (a Authority) draft(public crypto.PublicKey, subject []byte) (*x509.Certifi
 	c.ExtKeyUsage, badUsage = usagesOf(a.Usages)
 	c.Policies, badPolicy = policiesOf(a.Policies)
 	err := cmp.Or(badUsage, badPolicy, permittedBy(c).add(a.Permitted), excludedBy(c).add(a.Excluded))
-	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 { // RFC 5280 leaves a kind that is not named free, which nobody expects of addresses
-		c.ExcludedIPRanges = []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
+	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 && !excludeAddresses(by.chain) {
+		c.ExcludedIPRanges = everyAddress()
 	}
 	return c, err
 }
@@ -418,28 +418,22 @@ func (a Authority) under(by authority, s *fsm.State, request *x509.CertificateRe
 	return next, nil
 }
 
-// shown is what approvers see of the certificate.
+// shown is what approvers see of every CA certificate.
 func (next successor) shown() (map[string]string, error) {
 	subject, err := subjectText(next.RawSubject)
 	if err != nil {
 		return nil, err
 	}
 	a := next.terms
-	shown := map[string]string{
-		"subject": subject, "life": a.Life.String(), "path_length": fmt.Sprint(next.MaxPathLen),
+	levels := fmt.Sprint(next.MaxPathLen)
+	if next.MaxPathLen < 0 {
+		levels = "unlimited"
+	}
+	return map[string]string{
+		"subject": subject, "life": a.Life.String(), "path_length": levels,
 		"permitted": strings.Join(a.Permitted, " "), "excluded": strings.Join(a.Excluded, " "),
 		"usages": strings.Join(a.Usages, " "), "policies": strings.Join(a.Policies, " "),
-	}
-	if next.MaxPathLen < 0 {
-		shown["path_length"] = "unlimited"
-	}
-	if len(a.URIs) > 0 {
-		shown["uris"] = strings.Join(a.URIs, " ")
-	}
-	if others := unnamedExtensions(next.Certificate); others != "" {
-		shown["other_extensions"] = others
-	}
-	return shown, nil
+	}, nil
 }
 
 // allowsLevels checks the path length of a CA certificate against those of the chain that signs it.
@@ -493,6 +487,12 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	shown, err := next.shown()
 	if err != nil {
 		return Certificate{}, err
+	}
+	if uris := next.terms.URIs; len(uris) > 0 {
+		shown["uris"] = strings.Join(uris, " ")
+	}
+	if others := unnamedExtensions(next.Certificate); others != "" {
+		shown["other_extensions"] = others
 	}
 	if certified := i.State.KeyRecord(a.Key); certified != nil && certified.PrimaryVersion().Imported {
 		shown["key"] = "imported: a copy may exist outside the cluster"

@@ -132,7 +132,7 @@ func (g *generation) explicit(given []byte) []byte {
 }
 
 // extensions returns what the next certificate inherits, as bytes, so that no constraint is lost which this program cannot read.
-func (g *generation) extensions(next *x509.Certificate, inherit []Term) ([]pkix.Extension, error) {
+func (g *generation) extensions(next *x509.Certificate, by authority, inherit []Term) ([]pkix.Extension, error) {
 	var all []pkix.Extension
 	for _, e := range g.own.Extensions {
 		id := e.Id.String()
@@ -141,7 +141,7 @@ func (g *generation) extensions(next *x509.Certificate, inherit []Term) ([]pkix.
 			continue
 		}
 		if id == oidNameConstraints {
-			value, err := mergeConstraints(e.Value, next, slices.Contains(inherit, TermPermitted), slices.Contains(inherit, TermExcluded))
+			value, err := g.constraints(e.Value, next, by, inherit)
 			if err != nil {
 				return nil, invalid("the name constraints of %s cannot be read: %w", g.ca.Key, err)
 			}
@@ -222,13 +222,13 @@ func (a Authority) follow(s *fsm.State, request *x509.CertificateRequest, by aut
 		return successor{}, err
 	}
 	next := successor{terms: a}
-	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject); err != nil {
+	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject, by); err != nil {
 		return successor{}, invalid("%w", err)
 	}
 	if len(a.Inherit) == 0 {
 		return next, nil
 	}
-	if next.ExtraExtensions, err = g.extensions(next.Certificate, a.Inherit); err != nil {
+	if next.ExtraExtensions, err = g.extensions(next.Certificate, by, a.Inherit); err != nil {
 		return successor{}, err
 	}
 	present := LimitsOf(g.own)

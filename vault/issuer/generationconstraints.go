@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/asn1"
+	"net"
 	"slices"
 )
 
@@ -46,24 +47,39 @@ func (of constraints) subtrees() (all []subtree) {
 	return all
 }
 
-// mergeConstraints returns the name constraints with the sides of had that are inherited, and the other side of next. It returns
-// nil if next needs nothing from had.
-func mergeConstraints(had []byte, next *x509.Certificate, keepPermitted, keepExcluded bool) ([]byte, error) {
-	if keepPermitted && keepExcluded {
-		return had, nil
-	}
+// everyAddress is what a CA excludes if it permits some names and no address. RFC 5280 leaves a kind of name that is not
+// mentioned free, which nobody expects of addresses.
+func everyAddress() []*net.IPNet {
+	return []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
+}
+
+// excludeAddresses reports whether one of these CAs excludes every address. A CA below it does not repeat that, because Java
+// fails on a chain in which two CAs have exclusions, if they include addresses of both families.
+func excludeAddresses(above []*x509.Certificate) bool {
+	return slices.ContainsFunc(above, func(c *x509.Certificate) bool {
+		return !slices.ContainsFunc(everyAddress(), func(all *net.IPNet) bool {
+			return !slices.ContainsFunc(c.ExcludedIPRanges, func(one *net.IPNet) bool { return bytes.Equal(one.Mask, all.Mask) })
+		})
+	})
+}
+
+// constraints returns the name constraints of the next certificate: the inherited sides of had, and the other side of the draft.
+// It returns nil if the draft needs nothing from had.
+func (g *generation) constraints(had []byte, next *x509.Certificate, by authority, inherit []Term) ([]byte, error) {
 	var old, kept nameConstraints
 	if _, err := asn1.Unmarshal(had, &old); err != nil {
 		return nil, err
 	}
-	if keepPermitted {
-		kept.Permitted = old.Permitted
+	// The exclusion of every address goes with the permitted side, and stands in the highest CA that needs it.
+	noAddress := len(old.Permitted) > 0 && !slices.ContainsFunc(old.Permitted, subtree.isAddress) &&
+		excludeAddresses(slices.Concat([]*x509.Certificate{g.own}, g.above))
+	if slices.Contains(inherit, TermExcluded) {
+		kept.Excluded = slices.DeleteFunc(old.Excluded, func(t subtree) bool { return noAddress && t.isEveryAddress() })
 	}
-	// Permitting no address excludes all of them, and that exclusion goes with the permitted side. See Authority.draft.
-	noAddress := len(old.Permitted) > 0 && !slices.ContainsFunc(old.Permitted, subtree.isAddress)
-	for _, t := range old.Excluded {
-		if implied := noAddress && t.isEveryAddress(); (implied && keepPermitted) || (!implied && keepExcluded) {
-			kept.Excluded = append(kept.Excluded, t)
+	if slices.Contains(inherit, TermPermitted) {
+		kept.Permitted = old.Permitted
+		if noAddress && !excludeAddresses(by.chain) {
+			kept.Excluded = append(kept.Excluded, excludedBy(&x509.Certificate{ExcludedIPRanges: everyAddress()}).subtrees()...)
 		}
 	}
 	if len(kept.Permitted)+len(kept.Excluded) == 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -246,6 +247,11 @@ func TestNeitherARenewalNorASwitchLocksOutTheClustersClients(t *testing.T) {
 	inWorld(t, func(w *world) {
 		r := newRenewingCA(w)
 		r.trust(r.first.Raw)
+		due, _ := r.state().Schedule().NextRenewal(r.state().KeyRecord("ca"), fsm.TimeOf(r.now()))
+		dates := slices.Collect(calendar.Calendar{State: r.state(), Now: fsm.TimeOf(r.now())}.Within(calendar.Month))
+		if !slices.ContainsFunc(dates, func(e calendar.Entry) bool { return e.Kind == calendar.CARenewal && e.At == due }) {
+			t.Fatalf("the calendar lacks the blocked renewal of %s: %+v", due, dates)
+		}
 		r.skip(22)
 		r.hasVersions(1, 1)
 		w.awaitAlert(w.leader(), "renewals-blocked")

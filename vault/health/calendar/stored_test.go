@@ -34,7 +34,7 @@ var exemptDates = map[string]string{
 		Renewal.GivenAt Restart.At SecurityKey.At SignOffRecord.At SignOffRecord.WithdrawnAt signing.At VersionUse.LastUsed
 		VersionUse.LastAsked Use.LimitSet Use.Released useLapse.Done useLedger.Since useLedger.WritesSince useLedger.PeriodsSince
 		Wallet.ReleasedAt refusedRequest.At withdrawal.Confirmed ClientMachine.First ClientMachine.Last KeptTime.Time
-		Issuer.StoppedAt Keep.At KeyVersion.NamedAt VersionUse.LateWrite VersionUse.LastRewrap`,
+		Keep.At KeyVersion.NamedAt VersionUse.LateWrite VersionUse.LastRewrap`,
 	"something begins then": `Dates.ActivateAt Object.ActivateAt KeyVersion.NotBefore Dates.PutOff Factor.LockedUntil
 		Spending.Window Use.Window Dates.IssuesAt`,
 	"it ends a procedure that a person has just begun": `JoinToken.ExpiresAt Ceremony.ExpiresAt BeginEpoch.Expires FactorShown.Until
