@@ -119,6 +119,13 @@ func reliable(k *vaultpb.Key, v *vaultpb.KeyVersion) bool {
 	return !stopped(v) && k.GetLockdown() == "" && !k.GetHeld()
 }
 
+// showsLatest reports whether a key's description has the version that it gives as latest_version.
+func showsLatest(k *vaultpb.Key) bool {
+	return slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
+		return v.GetVersion() == k.GetPrimaryVersion() && reliable(k, v)
+	})
+}
+
 // describe is Vault's description of a key.
 func (r catalog) describe(ctx context.Context, k *vaultpb.Key, err error) (any, error) {
 	if err != nil {
@@ -203,8 +210,11 @@ func (r *request) walk(ctx context.Context, folder, after string, see func(strin
 	return invalid("there are more than %d keys to look at: list with limit and after, or with conclave key list", maxListed)
 }
 
+// listKeys leaves out stopped keys, because clients such as SPIRE read the latest version of every listed key, and give up if one is
+// missing. Such a key can still be read by its name, or Terraform would create it again.
 func (r catalog) listKeys(ctx context.Context) (any, error) {
 	var all []string
+	var omitted int
 	limit, after := uint32(0), r.text("after")
 	if !strings.HasPrefix(r.text("limit"), "-") { // Vault takes a negative limit for none
 		limit = r.number("limit")
@@ -212,16 +222,27 @@ func (r catalog) listKeys(ctx context.Context) (any, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	err := r.walk(ctx, r.folder, after, func(name string, _ *vaultpb.Key) bool {
-		if !strings.Contains(name, "/") { // else it is another mount's
+	err := r.walk(ctx, r.folder, after, func(name string, k *vaultpb.Key) bool {
+		switch {
+		case strings.Contains(name, "/"): // it is another mount's
+		case showsLatest(k):
 			all = append(all, name)
+		default:
+			omitted++
 		}
 		return limit == 0 || len(all) < int(limit)
 	})
-	if err == nil && all == nil {
-		err = kind.New(kind.NotFound, "there is no key here that you may see", nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case all == nil && omitted == 0:
+		return nil, kind.New(kind.NotFound, "there is no key here that you may see", nil)
+	case all == nil:
+		return nil, kind.New(kind.NotFound, "every key here that you may see is stopped or not active yet: see conclave key list", nil)
+	case omitted > 0:
+		r.warn("this list leaves out %d stopped or not yet active key(s): see conclave key list", omitted)
 	}
-	return object{"keys": all}, err
+	return object{"keys": all}, nil
 }
 
 // listConfigFolder lists the keys of a mount whose last part is "config", which has the same path as the engine's config/keys.
