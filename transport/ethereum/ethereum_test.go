@@ -162,6 +162,7 @@ func TestTheAgentServesHTTPAndIPCOnOneSocket(t *testing.T) {
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }
 	web := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	expect(t, post(t, web, "http://localhost/rpc/ethereum", call("eth_accounts")), first)
+	expect(t, post(t, web, "http://localhost/rpc/ethereum?chain_id=10", call("eth_chainId")), "chain_id=10", never)
 
 	conn := must(net.Dial("unix", socket))
 	defer func() { _ = conn.Close() }()

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rest"
@@ -17,7 +18,9 @@ const Prefix = "/rpc/"
 const endpoint = Prefix + "ethereum"
 
 // Refuse writes an error of package kind that stopped a request before its calls were read.
-func Refuse(w http.ResponseWriter, err error) { reply(w, kind.Of(err).HTTP(), only(refusal(nil, err))) }
+func Refuse(w http.ResponseWriter, err error) {
+	reply(w, kind.Of(err).HTTP(), only(refusal(nil, unsigned(err))))
+}
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -56,12 +59,19 @@ func optionsOf(wallet, rawQuery string) (options, error) {
 	query, err := url.ParseQuery(rawQuery)
 	valid := err == nil
 	for name, values := range query {
-		valid = valid && (name == "path" || name == "to_path") && len(values) == 1
+		valid = valid && (name == "path" || name == "to_path" || name == "chain_id") && len(values) == 1
 	}
 	if !valid {
-		return options{}, badParams("the query may have path and to_path, each once")
+		return options{}, badParams("the query may have path, to_path and chain_id, each once")
 	}
-	return options{Wallet: wallet, Path: query.Get("path"), ToPath: query.Get("to_path")}, nil
+	o := options{Wallet: wallet, Path: query.Get("path"), ToPath: query.Get("to_path"), chain: parseChainID(query.Get("chain_id"))}
+	switch {
+	case o.chain == 0 && query.Has("chain_id"):
+		return options{}, badParams("chain_id must be a number from 1 on, in decimal or in hex after 0x")
+	case !utf8.ValidString(o.Wallet) || !utf8.ValidString(o.Path) || !utf8.ValidString(o.ToPath):
+		return options{}, badParams("the URL is not UTF-8")
+	}
+	return o, nil
 }
 
 // status is 200 for a refused call too, since libraries read the error only then. The exceptions are what a proxy acts on: a missing

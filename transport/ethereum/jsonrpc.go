@@ -65,8 +65,10 @@ type failure struct {
 	Data    map[string]string `json:"data,omitempty"` // the kind of the error, and its metadata
 }
 
+// failed answers a request that is no call of a known method, and so can never be signed.
 func failed(id json.RawMessage, code int, message string) response {
-	return response{Version: "2.0", ID: id, Error: &failure{Code: code, Message: message}}
+	data := map[string]string{kind.MetaRefusal: kind.RefusalNever}
+	return response{Version: "2.0", ID: id, Error: &failure{Code: code, Message: message, Data: data}}
 }
 
 // refusal renders an error of package kind.
@@ -75,11 +77,21 @@ func refusal(id json.RawMessage, err error) response {
 	if !known {
 		code = codeInternal
 	}
-	r := failed(id, code, kind.Received(err).Error())
-	r.Error.Data = map[string]string{}
-	maps.Copy(r.Error.Data, kind.Metadata(err))
-	r.Error.Data["kind"] = string(kind.Of(err))
-	return r
+	data := map[string]string{}
+	maps.Copy(data, kind.Metadata(err))
+	data["kind"] = string(kind.Of(err))
+	return response{Version: "2.0", ID: id, Error: &failure{Code: code, Message: kind.Received(err).Error(), Data: data}}
+}
+
+// unsigned takes an error from before any request for a signature, and marks it as final if the request is at fault. Errors about the
+// credential or the node stay unmarked: the caller may be repeating a call that was signed, and must not give up its nonce.
+func unsigned(err error) error {
+	if k := kind.Of(err); k != kind.InvalidArgument && k != kind.NotFound {
+		return err
+	}
+	meta := map[string]string{kind.MetaRefusal: kind.RefusalNever}
+	maps.Copy(meta, kind.Metadata(err))
+	return kind.New(kind.Of(err), kind.Received(err).Error(), meta)
 }
 
 func tooLarge() response {
@@ -141,6 +153,9 @@ func (s *Server) run(ctx context.Context, c call, o options) response {
 		}
 	}
 	result, err := m.run(s, ctx, params, o)
+	if err != nil && m.params == 0 { // without params there is nothing to sign
+		err = unsigned(err)
+	}
 	if err != nil {
 		return refusal(c.ID, err)
 	}
@@ -149,5 +164,5 @@ func (s *Server) run(ctx context.Context, c call, o options) response {
 
 // badParams takes the arguments of fmt.Sprintf.
 func badParams(format string, args ...any) error {
-	return kind.New(kind.InvalidArgument, fmt.Sprintf(format, args...), nil)
+	return unsigned(kind.New(kind.InvalidArgument, fmt.Sprintf(format, args...), nil))
 }

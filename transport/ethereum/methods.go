@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -55,6 +54,8 @@ type options struct {
 		To           string `json:"to"`
 		Amount       string `json:"amount"`
 	} `json:"withdrawals"`
+
+	chain uint64 // the URL's chain_id, which no call can override; 0: any
 }
 
 func (o *options) read(param json.RawMessage) error {
@@ -99,45 +100,6 @@ func (s *Server) signable(ctx context.Context) (all []*vaultpb.Wallet, _ error) 
 	}
 }
 
-// maxCompared bounds the wallets whose rules one eth_chainId reads. Some libraries call it before every signature.
-const maxCompared = 100
-
-// chainID answers if the rules of the named wallet, or else of all that the caller may sign with, have exactly one chain between them.
-func (s *Server) chainID(ctx context.Context, _ []json.RawMessage, o options) (_ json.RawMessage, err error) {
-	wallets := []*vaultpb.Wallet{{Name: o.Wallet}}
-	if o.Wallet == "" {
-		if wallets, err = s.signable(ctx); err != nil {
-			return nil, err
-		}
-	}
-	const name = "name one in the URL, as in " + endpoint + "/NAME"
-	if len(wallets) > maxCompared {
-		return nil, badParams("you have more than %d wallets: %s", maxCompared, name)
-	}
-	var ids []uint64
-	for _, w := range wallets {
-		reply, err := s.wallets.GetWallet(ctx, &vaultpb.GetWalletRequest{Name: w.GetName()})
-		if err != nil {
-			return nil, err
-		}
-		for _, c := range reply.GetWallet().GetRules().GetChains() {
-			if reply.GetWallet().GetChain() == family && !slices.Contains(ids, c.GetChainId()) {
-				ids = append(ids, c.GetChainId())
-			}
-		}
-	}
-	switch slices.Sort(ids); {
-	case len(ids) == 0:
-		return nil, kind.New(kind.NotFound, "there is no chain id: this needs an Ethereum wallet of yours whose rules list a chain", nil)
-	case len(ids) == 1:
-		return fmt.Appendf(nil, `"0x%x"`, ids[0]), nil
-	case len(wallets) > 1:
-		return nil, badParams("the chain is ambiguous, because your wallets have the chains %d: %s", ids, name)
-	}
-	return nil, badParams("the chain is ambiguous, because wallet %s has the chains %d: set the chain id in your client",
-		wallets[0].GetName(), ids)
-}
-
 func (s *Server) accounts(ctx context.Context, _ []json.RawMessage, o options) (json.RawMessage, error) {
 	wallets, err := s.signable(ctx)
 	if err != nil {
@@ -163,6 +125,9 @@ func (s *Server) accounts(ctx context.Context, _ []json.RawMessage, o options) (
 }
 
 func (s *Server) signTransaction(ctx context.Context, params []json.RawMessage, o options) (json.RawMessage, error) {
+	if err := o.checkChain("chainId", member(params[0], "chainId")); err != nil {
+		return nil, err
+	}
 	r := o.request()
 	r.Transaction = string(params[0])
 	reply, err := s.wallets.SignTransaction(ctx, r)
@@ -170,6 +135,9 @@ func (s *Server) signTransaction(ctx context.Context, params []json.RawMessage, 
 }
 
 func (s *Server) signTypedData(ctx context.Context, params []json.RawMessage, o options) (json.RawMessage, error) {
+	if err := o.checkChain("domain.chainId", member(member(unquoted(params[1]), "domain"), "chainId")); err != nil {
+		return nil, err
+	}
 	r := o.request()
 	r.TypedData = string(params[1])
 	return s.signAs(ctx, params[0], r)

@@ -7,6 +7,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // advised adds to an error what the caller should do next. An error that is no decision about the transaction stays as it is.
@@ -18,21 +20,57 @@ func (j job) advised(r Request, err error) error {
 	return &control.WalletError{WalletRefusal: refusal, Err: err}
 }
 
+// refusedEarly classifies an error from before a wallet's rules were read, if the request is at fault. A missing right, an unknown
+// sender and a destroyed wallet get no class: the caller may be repeating a call that was signed, and cannot be told so.
+func refusedEarly(s *fsm.State, c policy.Principal, action fsm.Action, r Request, err error) error {
+	malformed := errors.Is(err, control.ErrInvalid) || errors.As(err, new(*control.Refused))
+	noWallet := r.Name != "" && (errors.Is(err, guard.ErrNotFound) || errors.Is(err, guard.ErrWrongKey)) // names are never reused
+	if !malformed && !noWallet {
+		return err
+	}
+	refusal, ids := control.WalletRefusal{Class: fsm.RefusedNever}, withdrawalIDs(r)
+	// The request has not been checked, and no transaction pays more withdrawals than this.
+	ids = ids[:min(len(ids), 1+fsm.MaxPayments)]
+	// Without a name, the request may have meant any of the caller's wallets.
+	for w := range s.Wallets().All("") {
+		if (r.Name != "" && r.Name != w.Key) || policy.Authorize(s, c, action, s.OfKey(w.Key)) != nil {
+			continue
+		}
+		if refusal.SignedWithdrawal, refusal.SignedTransaction = signedBefore(s, w.Key, ids); refusal.SignedWithdrawal != "" {
+			break
+		}
+	}
+	return &control.WalletError{WalletRefusal: refusal, Err: err}
+}
+
+func withdrawalIDs(r Request) []string {
+	ids := []string{r.Withdrawal}
+	for _, w := range r.Withdrawals {
+		ids = append(ids, w.ID)
+	}
+	return ids
+}
+
+// signedBefore returns the first of the withdrawal ids that a wallet remembers, and the id of its latest transaction.
+func signedBefore(s *fsm.State, wallet fsm.KeyName, ids []string) (withdrawal, transaction string) {
+	for _, id := range ids {
+		if transaction, signed := s.Wallets().SignedAs(wallet, id); signed {
+			return id, transaction
+		}
+	}
+	return "", ""
+}
+
 func (j job) refusal(r Request, err error) control.WalletRefusal {
+	if early, is := errors.AsType[*control.WalletError](err); is {
+		return early.WalletRefusal
+	}
 	refusal := control.WalletRefusal{Class: j.classOf(err)}
 	if refusal.Class == "" {
 		return refusal
 	}
-	ids := []string{j.assessment.Duplicate, r.Withdrawal}
-	for _, w := range r.Withdrawals {
-		ids = append(ids, w.ID)
-	}
-	for _, id := range ids {
-		if transaction, signed := j.state.Wallets().SignedAs(j.use.Name, id); signed {
-			refusal.SignedWithdrawal, refusal.SignedTransaction = id, transaction
-			break
-		}
-	}
+	ids := append([]string{j.assessment.Duplicate}, withdrawalIDs(r)...)
+	refusal.SignedWithdrawal, refusal.SignedTransaction = signedBefore(j.state, j.use.Name, ids)
 	refusal.Advice = j.advice(refusal, err)
 	return refusal
 }

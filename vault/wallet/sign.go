@@ -41,15 +41,12 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	name := r.Name
 	if name == "" {
 		if name, err = bySender(s, c, action, r); err != nil {
-			return j, err
+			return j, refusedEarly(s, c, action, r, err)
 		}
 	}
 	w, err := find(s, c, action, name)
-	if err != nil {
-		return j, err
-	}
-	if err := explained(r.Check()); err != nil {
-		return j, err
+	if err = cmp.Or(err, explained(r.Check())); err != nil {
+		return j, refusedEarly(s, c, action, r, err)
 	}
 	j.state, j.use.Name = s, name
 	if w.AwaitsDescriptor() {
