@@ -117,6 +117,7 @@ func finish(text []byte) ([]byte, error) {
 		"MinIndex": object{"name": "Conclave-Min-Index", "in": "header", "schema": object{"type": "string", "pattern": "^[0-9]+$"},
 			"description": "index of an earlier reply that this one must reflect"},
 	}
+	describeJWKS(child(doc, "paths"))
 	for path, item := range doc["paths"].(object) {
 		for verb, operation := range item.(object) {
 			operation := operation.(object)

@@ -12,6 +12,8 @@ import (
 	"math/big"
 	"slices"
 
+	"google.golang.org/grpc"
+
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -24,7 +26,13 @@ import (
 // It is empty while the key is suspended, held or locked down. An empty set is not an error, because it must
 // replace the published one.
 func (k Keys) JWKS(ctx context.Context, name string) (json.RawMessage, error) {
-	reply, err := k.client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
+	return JWKS(ctx, k.client, name)
+}
+
+// JWKS is [Keys.JWKS] for any connection to a cluster. Nodes and agents serve its result at GET /api/v1/keys/NAME:jwks.
+func JWKS(ctx context.Context, conn grpc.ClientConnInterface, name string) (json.RawMessage, error) {
+	catalog := vaultpb.NewKeysClient(conn)
+	reply, err := catalog.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +42,7 @@ func (k Keys) JWKS(ctx context.Context, name string) (json.RawMessage, error) {
 	}
 	keys := []map[string]string{}
 	for _, version := range trustedVersions(reply) {
-		public, err := k.client.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: name, Version: version})
+		public, err := catalog.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: name, Version: version})
 		if err != nil {
 			return nil, err
 		}

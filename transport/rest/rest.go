@@ -78,6 +78,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		runtime.WithDisablePathLengthFallback(), runtime.WithDisableHTTPMethodOverride(), runtime.WithStrictDeepWildcardMatching(),
 	)
 	addRoutes(gateway, filling{conn})
+	addJWKS(gateway, conn)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /api/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
