@@ -1,5 +1,7 @@
 package fsm
 
+import "strings"
+
 // SkippedControl is a control of a class that has no effect on one of its keys.
 type SkippedControl struct{ Control, Why string }
 
@@ -37,10 +39,15 @@ func (k *Key) whyNotRenewed() string {
 		return "it was imported with rotation forbidden"
 	case k.Issues == IssuesX509:
 		return "its next version needs a certificate; use ca create --auto-renew for an intermediate CA"
+	case HasAddress(k.Algorithm):
+		return "its address may hold funds, so it keeps its key pair"
 	case kind.PublishesAhead && Signs(k.Algorithm):
-		return "others hold its public key; use a class with --publish-before"
+		return "others hold its public key; if they fetch the whole key set, use a class with --publish-before"
 	case Renews(k.Algorithm):
-		return "others hold its secret; use key update --rotate-every"
+		return "others hold its secret; if they get each new one, use key update --rotate-every"
 	}
-	return "others hold its public key; use key update --rotate-every"
+	return "others hold its public key; if they fetch each new one, use key update --rotate-every"
 }
+
+// HasAddress reports whether keys of an algorithm are mostly used as blockchain addresses. It affects only advice.
+func HasAddress(algorithm string) bool { return strings.HasSuffix(algorithm, "-secp256k1") }

@@ -53,4 +53,56 @@ func TestAnAlertPrecedesTheRotationOfAMACKey(t *testing.T) {
 	expect(0, "")
 	used(counted, 1)
 	expect(0, "1")
+	accept := []*vaultpb.Label{{Name: "rotation", Value: "accepted"}}
+	must(f.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "counted", SetLabels: accept}))
+	expect(0, "")
+}
+
+func TestAnAlertPrecedesTheRotationOfASigningKey(t *testing.T) {
+	const day = 24 * time.Hour
+	f := start(t).as(&vaultpb.CreateTokenRequest{Name: "shop", Ttl: durationpb.New(360 * day)})
+	class := must(f.admin.GetClass(t.Context(), &vaultpb.GetClassRequest{Name: "standard"})).GetClass()
+	class.Name = "signing"
+	class.BuiltIn = false
+	class.RotateEvery = durationpb.New(90 * day)
+	class.PublishBefore = durationpb.New(2 * day)
+	must(f.admin.CreateClass(t.Context(), &vaultpb.CreateClassRequest{Class: class}))
+	create := func(name, class string, actions ...string) {
+		must(f.admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: name, Algorithm: "ecdsa-p256", Class: class}))
+		if len(actions) > 0 {
+			f.grant(&vaultpb.Grant{Who: "shop", Actions: actions, Path: name})
+		}
+	}
+	expect := func(after time.Duration, want string) {
+		t.Helper()
+		facts := alert.Facts{Now: fsm.TimeOf(time.Now().Add(after)), State: f.cluster.Node("n1").Replica.State()}
+		text := alert.Describe("aws-mac-keys-rotating", facts)
+		got, _, _ := strings.Cut(text, " ")
+		if got != want || (want != "" && !strings.Contains(text, "conclave key update KEY --label rotation=accepted")) {
+			t.Errorf("after %s, the alert says %q, want %q keys", after, text, want)
+		}
+	}
+	create("of-others", "signing")
+	create("kept", "standard", "sign")
+	create("signer", "signing", "sign")
+	create("verifier", "signing", "verify")
+	expect(59*day, "")
+	expect(61*day, "2")
+	accept := []*vaultpb.Label{{Name: "rotation", Value: "accepted"}}
+	must(f.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "signer", SetLabels: accept}))
+	expect(61*day, "1")
+}
+
+func TestTheAPIWarnsOfAScheduleForAnAddress(t *testing.T) {
+	f := start(t)
+	every := durationpb.New(90 * 24 * time.Hour)
+	expect := func(reply *vaultpb.KeyReply, want bool) {
+		t.Helper()
+		if got := strings.Join(reply.GetWarnings(), "\n"); strings.Contains(got, "may hold funds") != want {
+			t.Errorf("warnings: %q", got)
+		}
+	}
+	expect(must(f.admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "a", Algorithm: "ecdsa-secp256k1", RotateEvery: every})), true)
+	expect(must(f.admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "b", Algorithm: "ecdsa-secp256k1"})), false)
+	expect(must(f.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "b", RotateEvery: every})), true)
 }

@@ -2,4 +2,5 @@
 //
 //	keyops    the operations that a key supports
 //	keydates  the changes that are scheduled for a key
+//	keypin    the keys whose public key others may have pinned
 package keyinfo

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/health/calendar"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keypin"
 )
 
 // listLosses shows the versions behind the alerts about scheduled losses of use, with their callers.
@@ -136,6 +137,21 @@ func keysEnding(all []calendar.Entry) string {
 			"stopped on a date while in use; see conclave report calendar --alert keys-ending"))
 	}
 	return strings.Join(parts, "; ")
+}
+
+func awsKeysRotating(all []calendar.Entry) string {
+	return count(len(all), "HMAC or signing key of AWS clients is", "HMAC or signing keys of AWS clients are", "about to be rotated") +
+		"; run " + keypin.AcceptCommand("KEY") + " if no client stores its public key or MACs"
+}
+
+// addressesEnding counts keys, because one key can have several dates.
+func addressesEnding(all []calendar.Entry) string {
+	keys := map[string]bool{}
+	for _, e := range all {
+		keys[e.Name] = true
+	}
+	return count(len(keys), "secp256k1 key changes or loses", "secp256k1 keys change or lose", "an address"+starting(all[0])) +
+		"; that address may hold funds; run " + keypin.AcceptCommand("KEY") + " to accept the rotations of a key that holds none"
 }
 
 // listed describes entries one by one, or only by their names if the text would be too long. If there are too many names, it

@@ -151,7 +151,6 @@ const (
 	renewalWithin         = calendar.Month // for the first notice about the last administrator's certificate
 	restartShown          = time.Hour
 	nodeCertificateWithin = calendar.NodeCertificateWithin
-	keysWithin            = calendar.Month
 	compromiseShown       = 30 * day
 	missedBackups         = 2
 	savedWithin           = time.Minute
@@ -258,10 +257,11 @@ var Rules = []Rule{
 		"without a valid credential, storage and databases at Amazon go offline; replace it there, then revoke it",
 		"conclave aws credential list",
 		listed("AWS credential is", "AWS credentials are", "within 30 days of expiry, or expired", credentialItem)),
-	{Name: "aws-mac-keys-rotating", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
-		Why:  "GenerateMac will give other answers, so a program that searches by MAC will miss its older records",
-		Next: "conclave help aws-kms", find: macKeysRotating,
-		describe: counted("HMAC key of AWS clients is", "HMAC keys of AWS clients are", "about to be rotated by a class")},
+	datedRule(calendar.AWSKeysRotating, Warning,
+		"a stored public key will reject new signatures, and a program that searches by MAC will miss its older records",
+		"conclave help aws-kms", awsKeysRotating),
+	datedRule(calendar.AddressesEnding, Warning,
+		"funds at the address of a version that no longer signs are lost; see conclave help pinned-keys", "", addressesEnding),
 	{Name: "host-certificate-ending", Severity: Warning,
 		Why: "Amazon's KMS and other HTTPS clients will refuse the node", Next: "conclave help aws-xks",
 		what: func(f Facts) string { return ending(f, "a host certificate", f.HostCertificate, nodeCertificateWithin) }},

@@ -44,6 +44,9 @@ const (
 	Destruction     Kind = "destruction"
 	VersionLimit    Kind = "version-limit"
 	Capacity        Kind = "capacity"
+	AWSRotation     Kind = "aws-rotation"
+	AddressChange   Kind = "address-change"
+	AddressEnd      Kind = "address-end"
 
 	// Condition is for alerts about a key that have no date. The calendar lists none.
 	Condition Kind = "condition"
@@ -55,6 +58,8 @@ const (
 	ClientsLapsed         = "clients-lapsed"
 	KMIPClientsEnding     = "kmip-clients-ending"
 	AWSEnding             = "aws-credentials-ending"
+	AWSKeysRotating       = "aws-mac-keys-rotating" // it covers signing keys too, and keeps its released name
+	AddressesEnding       = "addresses-ending"
 	ExternalCAsEnding     = "external-cas-ending"
 	AdministratorDue      = "administrator-renewal-due"
 	AdministratorEnding   = "administrator-ending"
@@ -104,7 +109,7 @@ type Entry struct {
 // Key returns the key that the entry is about, or "".
 func (e Entry) Key() fsm.KeyName {
 	switch e.Kind {
-	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, Condition:
+	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, AWSRotation, AddressChange, AddressEnd, Condition:
 		return fsm.KeyName(e.Name)
 	default:
 		return ""
@@ -124,13 +129,15 @@ type Calendar struct {
 	State *fsm.State
 	Now   fsm.Time
 
-	until fsm.Time // of a listing
+	until          fsm.Time          // of a listing
+	awsCredentials []fsm.Certificate // that are valid during a listing
 }
 
 // Within yields, in no order, what ends within a period, and everything that an alert announces.
 func (c Calendar) Within(d time.Duration) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		c.until = c.Now.Add(d)
+		c.awsCredentials = c.validAWSCredentials()
 		more := true
 		add := func(e Entry) {
 			if more && e.listed(c.until) {
@@ -138,6 +145,7 @@ func (c Calendar) Within(d time.Duration) iter.Seq[Entry] {
 			}
 		}
 		c.keys(d, add)
+		c.pinned(d, add)
 		for _, source := range []func(func(Entry)){c.credentials, c.externalCAs, c.issuers, c.people, c.grants, c.cluster} {
 			source(add)
 		}

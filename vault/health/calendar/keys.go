@@ -64,7 +64,7 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 	switch {
 	case endsKey:
 		e.LastUse = c.lastUse(k)
-		e.remedy = keyRemedy(k, l)
+		e.remedy = c.keyRemedy(k, l)
 	case l.Kind == fsm.DueDeactivate && !l.Done && c.stillWritten(k, v, use):
 		e.Detail = "replaced, but still named by a caller"
 		e.remedy = moveCallers

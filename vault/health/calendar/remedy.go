@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/vault/keyinfo/keypin"
 )
 
 // remedy selects a command where the entry's kind does not.
@@ -16,22 +17,29 @@ const (
 	rotate
 	moveDate
 	moveCallers
+	keepPair
 	replace
 	reappoint
 	revoke
 )
 
 // keyRemedy is for a deactivation that stops a whole key.
-func keyRemedy(k *fsm.Key, l fsm.Loss) remedy {
+func (c Calendar) keyRemedy(k *fsm.Key, l fsm.Loss) remedy {
 	v := k.VersionRecord(l.Version)
 	// An issuer's new version must also be certified or published.
 	rotationSuffices := k.Kind().Rotation >= fsm.RotatesByHand && !k.NoRotation && k.Issues == ""
 	shortPeriod := l.At.Sub(v.ActivatedAt) <= Month // a new version would be announced from its first day
+	by := c.pinsOf(k)
+	pinned := by.funds || (by.aws && !isMAC(k) && !acceptsRotation(k))
 	switch {
+	case l.Done && by.funds:
+		return keepPair
 	case l.Done || k.Object != nil:
 		return replace
 	case v.Dates != nil && v.Dates.DeactivateAt == l.At: // a new version would inherit this date
 		return moveDate
+	case pinned:
+		return keepPair
 	case rotationSuffices && !shortPeriod && v.State == fsm.StateActive:
 		return rotate
 	}
@@ -53,6 +61,9 @@ var fixedCommands = map[Kind]string{
 	CARenewal:       "conclave help ca-replace",
 	VersionLimit:    "conclave help version-limit",
 	Capacity:        "conclave help size-limits",
+	AWSRotation:     keypin.Help,
+	AddressChange:   keypin.Help,
+	AddressEnd:      keypin.Help,
 }
 
 // Command returns what renews or replaces the entry. Where that takes several steps, it is the help topic that has them.
@@ -81,6 +92,8 @@ func (e Entry) lossCommand() string {
 		return suggest.Command("conclave key update %s --version %d --deactivate-at TIME", e.Name, e.Version)
 	case e.remedy == moveCallers:
 		return suggest.Command("conclave key dependants %s --version %d", e.Name, e.Version)
+	case e.remedy == keepPair:
+		return keypin.Help
 	case e.remedy == replace:
 		return "conclave help key-stopped"
 	case e.Kind == Destruction && !e.Past && !e.Renews:
