@@ -80,7 +80,7 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	if successor := publishedSuccessor(k); successor != 0 && version == k.GetPrimaryVersion() && k.GetRollsOver() {
 		next = fmt.Sprintf("Version %d is published, and takes over at once", successor)
 	}
-	if replaced || KindOf(k).Rotation < fsm.RotatesByHand {
+	if replaced || MayHoldFunds(k) || KindOf(k).Rotation < fsm.RotatesByHand {
 		next = "For the next steps, run: " + suggest.Command("conclave incident %s", k.GetName())
 	}
 	return strings.TrimSpace(fmt.Sprintf("%d of %d versions of key %s will be disabled permanently (%s), and this cannot be undone: "+

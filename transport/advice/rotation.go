@@ -11,6 +11,7 @@ import (
 const (
 	uncertifiedVersion = "a new version issues nothing until it gets a certificate (conclave ca create)"
 	unpublishedVersion = "a new version signs before relying parties have its public key, so they refuse its signatures until they fetch it"
+	anotherAddress     = "a new version has another address, and the old address may hold funds, which only its own version can spend"
 	unexportedVersion  = "those who hold the exported key cannot read or verify what a new version produces, until you export that too"
 )
 
@@ -20,6 +21,8 @@ func RotationHarm(k *vaultpb.Key, ahead bool) string {
 	switch {
 	case k.GetIssues() == string(fsm.IssuesX509):
 		return uncertifiedVersion
+	case MayHoldFunds(k) && !acceptsRotation(k):
+		return anotherAddress
 	case slices.ContainsFunc(k.GetVersions(), exported):
 		return unexportedVersion
 	case ahead || k.GetPublicOnly():
@@ -27,8 +30,11 @@ func RotationHarm(k *vaultpb.Key, ahead bool) string {
 		return unpublishedVersion + "; an earlier successor is published already: to use that one, see key activate and key set-primary"
 	case k.GetRollsOver():
 		return unpublishedVersion + "; only the class's own rotations and key rotate --activate-at publish it first"
+	case MayHoldFunds(k):
+		return unpublishedVersion
 	case fsm.Signs(k.GetAlgorithm()) && KindOf(k).PublishesAhead:
-		return unpublishedVersion + "; to publish it first, use key rotate --activate-at, or a class with --publish-before"
+		return unpublishedVersion +
+			"; if they fetch the whole key set, publish it first with key rotate --activate-at, or a class with --publish-before"
 	case hsm.Algorithm(k.GetAlgorithm()).Asymmetric():
 		return "anyone who has the public key needs the new one"
 	}
@@ -45,8 +51,11 @@ func publishedSuccessor(k *vaultpb.Key) uint32 {
 	return 0
 }
 
-// ScheduleHarm says whom the key's scheduled rotations hurt, or returns "".
+// ScheduleHarm says whom the key's schedule hurts, or returns "".
 func ScheduleHarm(k *vaultpb.Key) string {
+	if risk := AddressRisk(k); risk != "" {
+		return risk
+	}
 	scheduled := slices.ContainsFunc(k.GetSteps(), func(s *vaultpb.KeyStep) bool { return s.GetStep() == fsm.DueRotate.String() })
 	if len(k.GetSteps()) == 0 { // a node before release 0.6
 		scheduled = k.GetNextRotationAt() != nil

@@ -63,7 +63,7 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 		if err == nil {
 			reply.Warnings = untried
 		}
-		return reply, err
+		return warnOfFunds(reply, err)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
@@ -39,10 +40,18 @@ func (s keysServer) keyReply(k fsm.Key, index uint64, err error) (*vaultpb.KeyRe
 	return &vaultpb.KeyReply{Key: s.keyWithUses(k), Index: index}, nil
 }
 
+// warnOfFunds gives programs the warning that the command line and the console work out from the key, as they must for older nodes.
+func warnOfFunds(reply *vaultpb.KeyReply, err error) (*vaultpb.KeyReply, error) {
+	if risk := advice.AddressRisk(reply.GetKey()); risk != "" {
+		reply.Warnings = append(reply.Warnings, risk)
+	}
+	return reply, err
+}
+
 // CreateKey implements vaultpb.KeysServer.
 func (s keysServer) CreateKey(ctx context.Context, r *vaultpb.CreateKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		return s.keyReply(s.vault.Keys.Create(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r)))
+		return warnOfFunds(s.keyReply(s.vault.Keys.Create(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r))))
 	})
 }
 
@@ -122,16 +131,16 @@ func (s keysServer) UpdateKey(ctx context.Context, r *vaultpb.UpdateKeyRequest) 
 				return &vaultpb.StillAdmitted{User: a.User, Through: a.Through, Some: a.Some}
 			})
 		}
-		return reply, err
+		return warnOfFunds(reply, err)
 	})
 }
 
 // SetKeyClass implements vaultpb.KeysServer.
 func (s keysServer) SetKeyClass(ctx context.Context, r *vaultpb.SetKeyClassRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		return s.keyReply(s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), fsm.SetKeyClass{
+		return warnOfFunds(s.keyReply(s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), fsm.SetKeyClass{
 			Name: fsm.KeyName(r.GetName()), Class: r.GetClass(), Reason: r.GetReason(),
-		}))
+		})))
 	})
 }
 

@@ -154,3 +154,11 @@ func TestAKeysPageLeadsWithItsVersions(t *testing.T) {
 	history = nil // it is archived
 	v.get("key?name=k&from=1").says("2020-01-01 to 2020-06-01 or earlier", "!Active from")
 }
+
+func TestAScheduleWarnsOfFunds(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	v := loggedIn(t, c, c.AdminCertificate).get("keys").follow("Create key")
+	v.submit("name", "coin", "algorithm", "ecdsa-secp256k1", "days", "90").says("may hold funds", "--label rotation=accepted")
+	v.get("setting?name=coin&set=rotation").says("may hold funds")
+	v.get("setting?name=coin&set=class&class=low").says("may hold funds")
+}

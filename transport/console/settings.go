@@ -133,6 +133,7 @@ type settingView struct {
 	Class           string                   // the chosen one; empty: none yet
 	Check           *vaultpb.CheckClassReply // nil: the viewer may not ask for it
 	UnderSignOff    string                   // why the move needs the approvals to destroy
+	AddressRisk     string                   // of the move, or of any rotation period
 	Findings        []advice.Finding
 	RequestID, Here string
 }
@@ -160,6 +161,9 @@ func (v *visit) showSetting(problem error) error {
 	} else if every > 0 {
 		view.Days = strconv.FormatFloat(float64(every)/float64(day), 'f', -1, 64)
 	}
+	if view.Setting == "rotation" && advice.MayHoldFunds(k) {
+		view.AddressRisk = advice.RotationHarm(k, true)
+	}
 	if view.permission, err = v.permission(s.action, k.GetName()); err == nil && view.Setting == "class" {
 		err = v.previewClass(&view)
 	}
@@ -178,6 +182,8 @@ func (v *visit) previewClass(view *settingView) error {
 		return err
 	}
 	view.Class = chosen
+	named := func(c *vaultpb.Class) bool { return c.GetName() == chosen }
+	view.AddressRisk = advice.AddressRiskIn(view.Key, view.Classes[slices.IndexFunc(view.Classes, named)])
 	view.UnderSignOff = advice.MoveUnderSignOff(v.ctx(), v, chosen, view.Key.GetClass())
 	q := &vaultpb.ListDependantsRequest{Name: view.Key.GetName()}
 	if answer := advice.AskDependants(v.ctx(), v, q, advice.KeyPatience); answer.Warns() {

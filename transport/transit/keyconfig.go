@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -55,8 +56,11 @@ func (r *request) rotationAsked() time.Duration {
 	return every
 }
 
-// warnOfRotation says so if the key's class rotates it sooner than the request asked for.
+// warnOfRotation says so if the key's class rotates it sooner than the request asked for, or if its schedule endangers funds.
 func (r *request) warnOfRotation(k *vaultpb.Key) {
+	if risk := advice.AddressRisk(k); risk != "" {
+		r.warn("%s", risk)
+	}
 	if is := rotationPeriod(k); k.GetNextRotationAt() != nil && r.has("auto_rotate_period") && is != r.rotationAsked() {
 		r.warn("auto_rotate_period is %d seconds, and not what you asked for: in class %s this key rotates next on %s. "+
 			"To change that, give the key another class: class=NAME when you create it, the option class of its mount, or conclave key "+

@@ -86,6 +86,10 @@ func brief(answer any, o Object) Object {
 	switch answer := answer.(type) {
 	case *vaultpb.KeyReply:
 		hidden = map[string]bool{"id": true, "still_admitted": true, "warnings": true} // the last two are said on stderr
+		// Someone who has chosen no class expects nothing of one.
+		if answer.GetKey().GetClass() == fsm.ClassStandard {
+			o = o.Without("skipped_controls")
+		}
 		o = o.Without("steps", "rolls_over").With("next_step", advice.Standing(answer.GetKey()))
 	case *vaultpb.IssuerReply:
 		hidden = map[string]bool{"warnings": true} // they are said on stderr

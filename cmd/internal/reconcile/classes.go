@@ -70,6 +70,9 @@ func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs
 		return invalid(ofClass, name, fmt.Errorf("lowering %s needs --reason", strings.Join(lowered, ", ")))
 	}
 	p.Host.WarnOfClass(ctx, name, fsm.Raised(api.ClassOf(want), api.ClassOf(have)))
+	for _, risk := range advice.AddressRisksOfUpdate(ctx, p.client, want) {
+		p.Say("warning: %s", risk)
+	}
 	stages := []*vaultpb.Class{have, want}
 	if raised := withControls(want, have, lowered); len(lowered) > 0 && fsm.ValidClass(api.ClassOf(raised)) == nil {
 		stages = []*vaultpb.Class{have, raised, want}

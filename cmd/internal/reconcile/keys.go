@@ -41,6 +41,7 @@ type step struct {
 	have  *Spec                     // nil: the key does not exist
 	edit  *vaultpb.UpdateKeyRequest // all changes but class and limit
 	still []*vaultpb.StillAdmitted
+	risk  string // to the funds at its address
 	doubt string // why the key may not be the one that is meant
 
 	missing   error        // it does not exist, and apply cannot create it
@@ -104,8 +105,10 @@ func (p *Plan) compareKeys(ctx context.Context, specs []Spec) ([]*step, error) {
 		if s.want.Class != nil && len(s.Changes) > 0 {
 			assigned = append(assigned, *s.want.Class)
 		}
-		if s.doubt != "" {
-			p.Say("warning: %s", s.doubt)
+		for _, warning := range []string{s.doubt, s.risk} {
+			if warning != "" {
+				p.Say("warning: %s", warning)
+			}
 		}
 	}
 	if err == nil {
@@ -203,6 +206,7 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 		want.Limit.Exact = true
 	}
 	s.compare(have)
+	s.risk = s.addressRisk(reply.GetKey(), p.class(name))
 	switch misfit := want.fits(p.class(name)); {
 	case len(s.Changes) == 0:
 		return keybatch.AwaitForce(ctx, p.client, reply.GetKey())
@@ -222,6 +226,22 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 		}
 	}
 	return p.planLockdowns(s, reply.GetKey())
+}
+
+// addressRisk warns if the step puts a key that may hold funds under a rotation or a period. now is nil for a new key.
+func (s *step) addressRisk(now *vaultpb.Key, class *vaultpb.Class) string {
+	if s.have != nil && !differs(s.have.Class, s.want.Class) && s.edit.GetRotateEvery() == nil {
+		return ""
+	}
+	then := &vaultpb.Key{Name: s.Name, Algorithm: s.want.Algorithm, Kind: s.want.kind().Name}
+	if now != nil {
+		then = proto.CloneOf(now)
+	}
+	then.RotateEvery = cmp.Or(s.edit.GetRotateEvery(), then.GetRotateEvery())
+	if s.want.Labels != nil {
+		then.Labels, _ = LabelChanges(nil, s.want.Labels)
+	}
+	return advice.AddressRiskIn(then, class)
 }
 
 // planMove plans the move of a key to another class.

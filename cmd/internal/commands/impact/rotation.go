@@ -1,12 +1,14 @@
 package impact
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -15,6 +17,27 @@ func WarnOfSchedule(e *cli.Env, k *vaultpb.Key) {
 	if harm := advice.ScheduleHarm(k); harm != "" {
 		e.Say("warning: %s", harm)
 	}
+}
+
+// WarnOfNewKey is WarnOfSchedule for a key that was just created or imported. A pre-active key does not show its class's dates yet.
+func WarnOfNewKey(ctx context.Context, e *cli.Env, c *client.Client, k *vaultpb.Key) {
+	if advice.AddressRisk(k) != "" || !WarnOfAddresses(ctx, e, c, k.GetClass(), k) {
+		WarnOfSchedule(e, k)
+	}
+}
+
+// WarnOfAddresses says which of the keys would lose an address that may hold funds in a class. It reports whether it warned.
+func WarnOfAddresses(ctx context.Context, e *cli.Env, c *client.Client, class string, keys ...*vaultpb.Key) bool {
+	if !slices.ContainsFunc(keys, advice.MayHoldFunds) {
+		return false
+	}
+	reply, err := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: class})
+	WarnIfRefused(e, err, "whether class "+class+" ends an address that may hold funds")
+	risks := advice.AddressRisksIn(reply.GetClass(), keys...)
+	for _, risk := range risks {
+		e.Say("warning: %s", risk)
+	}
+	return len(risks) > 0
 }
 
 // Rotations has the names of keys by the harm that rotating them does.

@@ -136,7 +136,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					suggest.Command("conclave bulk continue %s", path)+"   (or another --results for a new job)")
 			}
 			var plan []keyResult
-			var suspendedIssuers []*vaultpb.Key
+			var suspendedIssuers, withAddresses []*vaultpb.Key
 			rotated := impact.Rotations{}
 			classOf := map[string]string{}
 			unmatched := slices.Clone(query.GetClasses())
@@ -153,6 +153,9 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				}
 				if action == "rotate" && o.Detail == "" {
 					rotated.Add(k, false)
+				}
+				if action == "set-class" && o.Detail == "" && advice.MayHoldFunds(k) {
+					withAddresses = append(withAddresses, k)
 				}
 				if action == "retire" {
 					for _, held := range advice.HeldDestructions(k) { // the job leaves these alone
@@ -193,6 +196,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case action == "sign-off":
 				err = todo.planSignOffs(cmd.Context(), &b, c, plan)
 			case action == "set-class":
+				impact.WarnOfAddresses(cmd.Context(), e, c, todo.Class, withAddresses...)
 				err = todo.planMoves(cmd.Context(), &b, c, query, plan, classOf)
 			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer
 				q := selecting(&vaultpb.ListDependantsRequest{}, query)

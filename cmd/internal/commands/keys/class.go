@@ -141,6 +141,9 @@ func classUpdate(e *cli.Env) *cobra.Command {
 		impact.WarnIfRefused(e, err, "what this does to the keys of the class")
 		impact.WarnOfClass(cmd.Context(), e, c, name, would.GetRaised())
 		impact.WarnOfClassEffects(cmd.Context(), e, c, would)
+		for _, risk := range advice.AddressRisksOfUpdate(cmd.Context(), c, class) {
+			e.Say("warning: %s", risk)
+		}
 		if dryRun {
 			return checkClass(e, cmd, c, &vaultpb.CheckClassRequest{Class: class}, &vaultpb.ReplayUsesRequest{Change: &vaultpb.ReplayUsesRequest_Class{Class: &vaultpb.UpdateClassRequest{Class: class}}})
 		}
@@ -323,7 +326,7 @@ func controls(c *vaultpb.Class) *pflag.FlagSet {
 			"include cache time and backup retention; 0 means never")
 	s.Var(cli.Period{Into: &c.PublishBefore}, "publish-before",
 		"also rotate signing keys, JWT issuers and SSH CAs, and publish each public key this long before it signs, for example 2d; "+
-			"0 disables it")
+			"only for verifiers that fetch the whole key set; 0 disables it")
 	s.Var(cli.Period{Into: &c.AutoDestroy}, "auto-destroy",
 		"schedule the destruction of a version that has been finished for this long, for example 90d; needs --protect-in-use, "+
 			"and the approvals to destroy; 0 means never")

@@ -6,17 +6,20 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/internal/hmackey"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -116,6 +119,9 @@ func keyImport(e *cli.Env) *cobra.Command {
 			return err
 		}
 		e.Warn(reply.GetWarnings())
+		if k := reply.GetKey(); advice.MayHoldFunds(k) && !slices.Contains(reply.GetWarnings(), advice.AddressRisk(k)) {
+			impact.WarnOfNewKey(cmd.Context(), e, c, k)
+		}
 		if family := hsm.Algorithm(key.GetAlgorithm()).Family(); public == "" && (family == hsm.FamilyCipher || family == hsm.FamilyDecrypt) {
 			e.Say("keep the original key until you have re-encrypted its data: conclave decrypt reads only Conclave's own ciphertexts, and " +
 				"RSA-OAEP with SHA-256 from other programs")

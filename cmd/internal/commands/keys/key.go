@@ -69,7 +69,7 @@ func keyCreate(e *cli.Env) *cobra.Command {
 		reply, err := c.CreateKey(cmd.Context(), req)
 		if err == nil {
 			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
-			impact.WarnOfSchedule(e, reply.GetKey())
+			impact.WarnOfNewKey(cmd.Context(), e, c, reply.GetKey())
 		}
 		return e.Show(reply, err)
 	})
@@ -327,6 +327,8 @@ func keySetClass(e *cli.Env) *cobra.Command {
 			move := &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}}
 			would, _ := c.CheckClass(cmd.Context(), move) // the change itself says what is wrong
 			impact.WarnOfClassEffects(cmd.Context(), e, c, would)
+			before, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: args[0]})
+			warned := impact.WarnOfAddresses(cmd.Context(), e, c, args[1], before.GetKey()) // first, because the move may end it at once
 			if dryRun {
 				return checkMove(e, cmd, c, args[0], args[1])
 			}
@@ -334,7 +336,9 @@ func keySetClass(e *cli.Env) *cobra.Command {
 			reply, err := c.SetKeyClass(cmd.Context(), req)
 			if err == nil {
 				impact.SayReopening(e, reply.GetKey())
-				impact.WarnOfSchedule(e, reply.GetKey())
+				if !warned {
+					impact.WarnOfSchedule(e, reply.GetKey())
+				}
 				e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
 			}
 			return e.Show(reply, err)

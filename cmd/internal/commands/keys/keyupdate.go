@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -53,6 +54,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			impact.WarnOfDeactivation(cmd.Context(), e, c, name, datedVersion(cmd.Context(), c, req), at.AsTime())
 		}
 		if preview.Dry {
+			previewAddressRisk(cmd.Context(), e, c, req)
 			return preview.Show(cmd.Context(), e, c, name, narrowedVersion(cmd.Context(), c, req))
 		} else if req.GetNeverExportable() || req.GetDeactivateAt() != nil {
 			impact.Warn(e, impact.OfKey(cmd.Context(), c, name, narrowedVersion(cmd.Context(), c, req)))
@@ -64,7 +66,8 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 			WarnOfStrangers(cmd.Context(), e, c, req.GetSetLabels())
 			reply, err = c.UpdateKey(cmd.Context(), req)
 		}
-		if req.GetRotateEvery() != nil {
+		datesAddress := req.GetDeactivateAt() != nil && advice.MayHoldFunds(reply.GetKey())
+		if req.GetRotateEvery() != nil || datesAddress {
 			impact.WarnOfSchedule(e, reply.GetKey())
 		}
 		return showUpdated(e, reply, err)
@@ -85,6 +88,26 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	e.CompleteFlag(c, "add-user", cli.UserNames)
 	e.CompleteFlag(c, "remove-user", cli.UsersOfKey)
 	return c
+}
+
+// previewAddressRisk gives a dry run the warning that the update itself would give.
+func previewAddressRisk(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.UpdateKeyRequest) {
+	if req.GetRotateEvery().AsDuration() == 0 && req.GetDeactivateAt() == nil {
+		return
+	}
+	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the preview reports a failure
+	k := reply.GetKey()
+	if !advice.MayHoldFunds(k) {
+		return
+	}
+	k.RotateEvery = cmp.Or(req.GetRotateEvery(), k.GetRotateEvery())
+	k.Labels = append(k.Labels, req.GetSetLabels()...)
+	for _, v := range k.GetVersions() {
+		if v.GetVersion() == cmp.Or(req.GetVersion(), k.GetPrimaryVersion()) {
+			v.OriginatorPeriodEndsAt = cmp.Or(req.GetDeactivateAt(), v.GetOriginatorPeriodEndsAt())
+		}
+	}
+	impact.WarnOfSchedule(e, k)
 }
 
 // narrowedVersion is the version whose end an update sets, or 0 if the update concerns the whole key.
