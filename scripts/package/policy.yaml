@@ -5,7 +5,8 @@
 # Add the ID from "conclave status", so that no other cluster accepts the file.
 # cluster: ID
 
-# These classes rotate their keys without a person. They need feature level 5.
+# The first three classes rotate their keys without a person. They need feature
+# level 5.
 classes:
   # For data that you keep. A version encrypts for at most a year, and
   # decrypts until you destroy it. It is not for a blind index, whose old
@@ -40,6 +41,15 @@ classes:
     rotate_every: 90d
     publish_before: 2d
     originator_period: 1y
+    protect_in_use: 30d
+    min_destroy_wait: 30d
+
+  # For signing keys whose verifiers know one public key, such as AWS clients
+  # or a blockchain address. No date replaces or ends a key in this class.
+  # Keep funds in a wallet instead: conclave help wallets
+  - name: pinned
+    lease: leased
+    usage_log: durable
     protect_in_use: 30d
     min_destroy_wait: 30d
 

@@ -98,7 +98,9 @@ func unlimitedKeys(ctx context.Context, c *client.Client) (names []string, _ err
 				return nil, fmt.Errorf("listing keys: %w", err)
 			}
 			for _, key := range page.GetItems() {
-				names = append(names, key.GetName())
+				if !keptPinned(key, class) {
+					names = append(names, key.GetName())
+				}
 			}
 			if len(names) >= exampleKeys {
 				return names[:exampleKeys], nil
@@ -106,6 +108,12 @@ func unlimitedKeys(ctx context.Context, c *client.Client) (names []string, _ err
 		}
 	}
 	return names, nil
+}
+
+// keptPinned reports whether someone has chosen that a signing key keeps its key pair. A built-in class shows no such choice.
+func keptPinned(k *vaultpb.Key, class *vaultpb.Class) bool {
+	rotates := class.GetRotateEvery().AsDuration() > 0 || class.GetPublishBefore().AsDuration() > 0 || k.GetRotateEvery().AsDuration() > 0
+	return fsm.Signs(k.GetAlgorithm()) && !class.GetBuiltIn() && !rotates
 }
 
 // holders returns the nodes that hold the master key when they are unsealed.

@@ -203,3 +203,24 @@ func TestThePageExplainsEveryRequirementInOrder(t *testing.T) {
 		t.Errorf("the page has %v, want %v", got, want)
 	}
 }
+
+func TestOnlyASigningKeyInAChosenClassWithoutDatesCountsAsPinned(t *testing.T) {
+	year := durationpb.New(365 * 24 * time.Hour)
+	signer := &vaultpb.Key{Algorithm: "ecdsa-secp256k1"}
+	for name, c := range map[string]struct {
+		key   *vaultpb.Key
+		class *vaultpb.Class
+		want  bool
+	}{
+		"pinned":          {signer, &vaultpb.Class{}, true},
+		"built in":        {signer, &vaultpb.Class{BuiltIn: true}, false},
+		"rotating class":  {signer, &vaultpb.Class{RotateEvery: year}, false},
+		"rotating itself": {&vaultpb.Key{Algorithm: "ed25519", RotateEvery: year}, &vaultpb.Class{}, false},
+		"cipher":          {&vaultpb.Key{Algorithm: "aes-256-gcm"}, &vaultpb.Class{}, false},
+		"RSA encryption":  {&vaultpb.Key{Algorithm: "rsa-2048-oaep"}, &vaultpb.Class{}, false},
+	} {
+		if got := keptPinned(c.key, c.class); got != c.want {
+			t.Errorf("%s: %t, want %t", name, got, c.want)
+		}
+	}
+}

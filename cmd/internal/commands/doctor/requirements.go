@@ -46,7 +46,8 @@ var requirements = []requirement{
 	{"backups", deployment.backups, "set backup.directory to another disk or machine (conclave help backup)" + restartNode},
 	{"administrators", deployment.administrators, "conclave client-cert issue --role administrator --name NAME"},
 	{"renewal", deployment.renewal, "each holder runs this daily (conclave help renewal): conclave client-cert renew --if-within 45d"},
-	{"classes", deployment.classes, "create a class with periods (conclave help production), then: conclave key set-class KEY CLASS"},
+	{"classes", deployment.classes, "create a class with periods (conclave help production), or one without dates for signing keys " +
+		"whose public key or address is pinned (conclave help pinned-keys), then: conclave key set-class KEY CLASS"},
 	{"approvals", deployment.approvals, "for each operation: conclave request require OPERATION 2"},
 	{"alerts", deployment.alerts, "conclave alerts, and: conclave status"},
 }
@@ -224,7 +225,7 @@ func (d deployment) classes() finding {
 	if len(d.unlimited) > 0 {
 		return missing("old versions never expire for keys such as %s", strings.Join(d.unlimited, ", "))
 	}
-	return met("no key is in a class without periods")
+	return met("no key is in a class without periods, except pinned signing keys")
 }
 
 func (d deployment) approvals() finding {
