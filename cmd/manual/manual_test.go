@@ -46,7 +46,7 @@ func TestTheProgramIsTheExample(t *testing.T) {
 		return strings.ReplaceAll(string(text), "\t", "")
 	}
 	examples := unindented("transport/client/example_test.go") + unindented("transport/client/groups_example_test.go") +
-		unindented("transport/client/jwt_example_test.go")
+		unindented("transport/client/jwt_example_test.go") + unindented("interop/programs/tink_test.go")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(unindented("docs/guides/programs.md"), -1)
 	if len(blocks) == 0 {
 		t.Fatal("programs.md shows no Go")

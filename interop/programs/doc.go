@@ -1,2 +1,2 @@
-// Package programs runs the manual's examples for applications with hvac, boto3, PyJWT, curl and a JVM.
+// Package programs runs the manual's examples for applications with hvac, boto3, PyJWT, Tink, curl and a JVM.
 package programs

@@ -14,7 +14,7 @@ func TestThePageOnPrograms(t *testing.T) {
 	if !rig.Isolated(t) {
 		return
 	}
-	c := rig.Start(t)
+	c := rig.StartWithClock(t)
 	port := fmt.Sprintf("127.0.0.1:%d", rig.Port(t))
 	page := c.Page(t, "programs.md", "https://conclave.example.com:8200", c.Balancer(t), "127.0.0.1:8100", port,
 		"python3 ", "/usr/bin/python3 ")
@@ -34,7 +34,10 @@ func TestThePageOnPrograms(t *testing.T) {
 	save("python", "with_boto3.py")
 	save("python", "with_both.py")
 	save("python", "seal.py")
+	save("python", "unseal.py")
+	save("python", "sign_jwt.py")
 	save("python", "verify.py")
+	save("python", "verify_url.py")
 	save("bash", "with-conclave.sh")
 	save("java", "Encrypt.java")
 	page.Next("key create")
@@ -51,9 +54,18 @@ func TestThePageOnPrograms(t *testing.T) {
 	says(page.Next(":rewrap"), `{"from_version":1,"version":2}`)
 	says(page.Next("key sign-off"), "version 1 signed off")
 	sealAndCompare := page.Take("")
+	unseal := page.Take("")
 	for _, size := range []int{0, 65535, 65536, 65537, 20 << 20} {
 		c.Run(t, fmt.Sprintf("head -c %d /dev/urandom >orders.csv\n%s", size, sealAndCompare))
+		c.Run(t, unseal+"cmp restored.csv orders.csv; rm restored.csv orders.enc")
+		c.Run(t, "conclave encrypt shop/orders orders.csv --envelope --out orders.enc\n"+unseal+"cmp restored.csv orders.csv; rm restored.csv")
 	}
+	// The file ends with a chunk that is only a tag, so the first damage cuts it between two chunks.
+	for _, damage := range []string{"head -c -16 whole.enc", "head -c -100 whole.enc", "cat whole.enc whole.enc"} {
+		says(c.Refuses(t, "test -e whole.enc || cp orders.enc whole.enc; "+damage+" >orders.enc\n"+unseal+"test -e restored.csv"), "InvalidTag")
+	}
+	says(c.Refuses(t, "/usr/bin/python3 unseal.py <orders.csv"), "not a conclave-file/1")
+	checkTink(t, c, "http://"+port)
 
 	// The first call after each replacement succeeds, in either protocol.
 	const replace = "conclave client-cert renew --cert shop.crt --key shop.key --revoke-old"
@@ -85,4 +97,8 @@ func TestThePageOnPrograms(t *testing.T) {
 	says(c.Run(t, "mkdir tmp; "+withConclave+"/usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Refuses(t, withConclave+`sh -c 'echo $VAULT_ADDR >address; conclave key rotate shop/orders || exit 42'`), "exit status 42")
 	says(c.Refuses(t, `rmdir tmp; curl -sS "$(cat address)"`), "Failed to connect")
+
+	// This comes last, because it moves the clock, and a new cluster's certificates would then not be valid yet.
+	c.Run(t, page.Line()) // the key's URL
+	checkSwitch(t, c, page.Take(""))
 }
