@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/pgpcert"
 	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
@@ -57,6 +58,9 @@ func limited(data []byte, what string) error {
 func (cr *Crypto) Sign(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, in hsm.SignInput) (Output, error) {
 	if err := limited(in.Message, "message"); err != nil {
 		return Output{}, err
+	}
+	if in.Scheme == pgpcert.Scheme {
+		return cr.selfSign(ctx, c, name, n, in)
 	}
 	given := &guard.Input{Data: in.Message, Scheme: in.Scheme}
 	if in.Prehashed {

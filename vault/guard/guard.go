@@ -131,6 +131,9 @@ type Request struct {
 	// Trial marks a step of a search for the version that an input was made with. If the input does not verify, the step is neither
 	// recorded nor charged. A search that finds no version must end with a use that is no trial.
 	Trial bool
+	// ProvesPossession marks a signature that a pre-active version may make. The use must sign only a statement about the version's
+	// own public key, which the node has built.
+	ProvesPossession bool
 
 	count uint64 // of the uses of a Batch that it stands for; 0: it is one use
 }
@@ -355,7 +358,7 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if v == nil {
 		return Selected{}, fmt.Errorf("%w: key %q has no version %d", ErrNotFound, req.Name, req.Version)
 	}
-	p := s.Permit(req.Op, k, *v, req.Reason)
+	p := req.permit(s, k, v)
 	if !p.Allowed {
 		return Selected{}, refusal(p, *k, *v)
 	}

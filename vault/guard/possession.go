@@ -1,0 +1,23 @@
+package guard
+
+import "github.com/conclave-vault/conclave/fsm"
+
+// permit asks the state whether the version allows the use.
+//
+// NIST SP 800-57 Part 1 Rev. 5 §7.1 lets a key prove possession before its activation. Such a proof is decided as a signature by an
+// active version, so a lockdown, a hold and the class's approvals apply. A pre-active version has no suspension of its own, so the
+// primary version must be able to sign too.
+func (r *Request) permit(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) fsm.Permission {
+	if !r.ProvesPossession || r.Op != fsm.OpSign || v.State != fsm.StatePreActive {
+		return s.Permit(r.Op, k, *v, r.Reason)
+	}
+	if v.Version != k.Primary {
+		if p := s.Permit(r.Op, k, k.PrimaryVersion(), r.Reason); !p.Allowed {
+			p.Message = "it is pre-active, and the primary version cannot sign: " + p.Message
+			return p
+		}
+	}
+	activated := *v
+	activated.State = fsm.StateActive
+	return s.Permit(r.Op, k, activated, r.Reason)
+}
