@@ -35,7 +35,7 @@ var unmeasured = []string{
 	"key revoke", "key rotate", "key set-class", "key set-primary", "key suspend", "key update", "key wrap-for-import",
 	"kmip client", "kmip create", "kmip hide", "kmip import", "kmip rename", "kmip restore", "kmip rotate", "kms-plugin",
 	"level raise", "lockdown lift", "lockdown start", "log-key", "login", "logout", "mac", "migrate", "node drain",
-	"node remove", "node token", "node undrain", "p11", "passkey revoke", "pgp key", "pgp sign", "provider add",
+	"node remove", "node token", "node undrain", "p11", "passkey revoke", "pgp key", "pgp keyring", "pgp sign", "provider add",
 	"provider deny", "provider remove", "recover", "rehearse", "report checks", "report profile", "report strengths",
 	"report verify", "request approve", "request reject", "request require", "request wait", "restore", "review confirm",
 	"review revoke", "review start", "rewrap", "seal", "server", "sign", "tang create", "tang update", "token create",

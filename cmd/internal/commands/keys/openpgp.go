@@ -15,7 +15,10 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/packet"
 )
 
-const signatureBlock = "PGP SIGNATURE"
+const (
+	signatureBlock = "PGP SIGNATURE"
+	publicKeyBlock = "PGP PUBLIC KEY BLOCK"
+)
 
 // errEarly: verifiers refuse a signature that is older than its key.
 var errEarly = errors.New("the signature would be older than its key")
@@ -28,7 +31,7 @@ const maxLine = 19995
 
 // openPGPKey is an OpenPGP key of version 4, the newest that gpgv 2.2 reads.
 //
-// It makes OpenPGP keys and signatures (RFC 4880), all armored. It neither reads nor verifies any: gpgv does. The digest that is signed
+// It makes OpenPGP keys and signatures (RFC 4880), armored unless a method says otherwise. It neither reads nor verifies any: gpgv does. The digest that is signed
 // depends on the arguments alone, without a clock or salt, so an approver can compute it from their own copy of a file.
 type openPGPKey struct {
 	Public *rsa.PublicKey
@@ -45,7 +48,7 @@ func (k openPGPKey) Fingerprint() string {
 
 // Export returns the public key with a user ID. It only signs, and does not expire.
 func (k openPGPKey) Export(userID string) ([]byte, error) {
-	return k.armored("PGP PUBLIC KEY BLOCK", k.Created, func(w io.Writer, key *packet.PrivateKey, cfg *packet.Config) error {
+	return k.armored(publicKeyBlock, k.Created, func(w io.Writer, key *packet.PrivateKey, cfg *packet.Config) error {
 		self := pgpSignature(packet.SigTypePositiveCert, key, cfg)
 		self.FlagsValid, self.FlagCertify, self.FlagSign = true, true, true
 		if err := self.SignUserId(userID, &key.PublicKey, key, cfg); err != nil {
@@ -67,6 +70,19 @@ func (k openPGPKey) Detached(message io.Reader, at time.Time) ([]byte, error) {
 		}
 		return s.Serialize(w)
 	})
+}
+
+// Binary is Detached without the armor, which rpmsign does not read.
+func (k openPGPKey) Binary(message io.Reader, at time.Time) ([]byte, error) {
+	armored, err := k.Detached(message, at)
+	if err != nil {
+		return nil, err
+	}
+	block, err := armor.Decode(bytes.NewReader(armored))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(block.Body)
 }
 
 // Clear returns a text with its signature below it.

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"errors"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/ProtonMail/go-crypto/openpgp/armor"
 
+	"github.com/conclave-vault/conclave/internal/pgpcert"
 	"github.com/conclave-vault/conclave/internal/testgate"
 )
 
@@ -37,6 +39,7 @@ func newKey(t *testing.T, bits int) openPGPKey {
 var forms = map[string]func(openPGPKey, time.Time) ([]byte, error){
 	"key":      func(k openPGPKey, _ time.Time) ([]byte, error) { return k.Export("Example <release@example.com>") },
 	"detached": func(k openPGPKey, at time.Time) ([]byte, error) { return k.Detached(strings.NewReader(text), at) },
+	"binary":   func(k openPGPKey, at time.Time) ([]byte, error) { return k.Binary(strings.NewReader(text), at) },
 	"clear":    func(k openPGPKey, at time.Time) ([]byte, error) { return k.Clear([]byte(text), at) },
 }
 
@@ -66,6 +69,7 @@ func TestGpgvAccepts(t *testing.T) {
 		}
 		for args, want := range map[string]string{
 			"detached text": "VALIDSIG " + k.Fingerprint(), "detached other": "BADSIG", "--output - clear": text, "changed": "BADSIG",
+			"binary text": "VALIDSIG " + k.Fingerprint(), "binary other": "BADSIG",
 		} {
 			gpgv := exec.Command("gpgv", strings.Fields("--homedir . --status-fd 2 --keyring ./ring "+args)...)
 			gpgv.Dir = dir
@@ -73,6 +77,20 @@ func TestGpgvAccepts(t *testing.T) {
 				t.Errorf("%d bits, gpgv %s: %v\n%s", bits, args, err, out)
 			}
 		}
+	}
+}
+
+// Nodes accept only pgpcert's message, so an upgrade of the library must not change what it signs.
+func TestTheLibrarySignsTheMessageThatNodesBuild(t *testing.T) {
+	k := newKey(t, 2048)
+	k.Sign = func(digest []byte) ([]byte, error) {
+		if want := sha256.Sum256(pgpcert.Message(k.Public, k.Created, "Example")); !bytes.Equal(digest, want[:]) {
+			t.Errorf("the library signs %x, and a node %x", digest, want)
+		}
+		return nil, errDryRun
+	}
+	if _, err := k.Export("Example"); !errors.Is(err, errDryRun) {
+		t.Fatal(err)
 	}
 }
 
