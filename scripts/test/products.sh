@@ -81,6 +81,8 @@ part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through c
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
   package=interop/pkcs11 tests="TestThePagesOnReleases" \
   install="$p11_kit $signers jq faketime debsig-verify apt-utils:apt-ftparchive"
+part packages "rpm, apt, gpg, gpgv and sqv accept signed packages, also across a key's scheduled switch" \
+  package=interop/packages install="jq faketime rpm:rpmsign gpg gpgv sqv"
 part kmip "PyKMIP and MongoDB's libmongocrypt keep their keys in a cluster" \
   package=interop/kmip tests="TestThePageOnKMIP TestPyKMIP TestMovingFromPyKMIP TestLibmongocrypt" \
   install="jq sqlite3 $pykmip libmongocrypt0:/usr/lib/*/libmongocrypt.so.0"
@@ -96,7 +98,7 @@ part aws "the AWS CLI, boto3, the Go SDK and curl use keys through Amazon's prot
   install="jq iproute2:ip awscli:/usr/bin/aws $boto3"
 part haproxy "hvac, boto3 and PyKMIP see no failure through HAProxy while nodes restart, drain and die" \
   package=interop/balancer install="jq iproute2:ip $hvac $boto3 $pykmip $haproxy_libraries" unpack="haproxy"
-part programs "hvac, boto3, PyJWT, curl and Java run the examples for applications, also through the agent's port" \
+part programs "hvac, boto3, PyJWT, Tink, curl and Java run the examples for applications, also through the agent's port" \
   package=interop/programs install="jq iproute2:ip default-jdk-headless:javac $hvac $boto3 $pyjwt"
 part aws-sops "SOPS encrypts through the AWS KMS API" package=interop/aws tests="TestSOPS" install="iproute2:ip"
 part aws-cosign "cosign signs through the AWS KMS API" package=interop/aws tests="TestCosign" install="iproute2:ip"
