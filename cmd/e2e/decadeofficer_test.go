@@ -62,6 +62,7 @@ func (d *decade) remedy(name string) func(shownAlert) {
 		"clients-ending":      d.replaceFixedSecrets,
 		"kmip-clients-ending": d.replaceFixedSecrets,
 		"roots-ending":        d.replaceRoot,
+		"renewals-blocked":    d.moveIntermediates,
 	}[name]
 }
 
@@ -74,7 +75,7 @@ func (d *decade) alerts() (all []shownAlert) {
 	d.desk.must(err)
 	for _, a := range status.GetAlerts() {
 		ofThisMachine := a.GetName() == "disk-slow"
-		// The notice stays for the intermediates, until their renewals have moved them to the new root.
+		// The notice stays for the intermediates, until they are moved to the new root.
 		needsRoot := a.GetName() == "roots-ending" && strings.Contains(a.GetWhat(), "pki/root")
 		if !ofThisMachine && (a.GetSeverity() != alert.Notice || needsRoot) {
 			all = append(all, shownAlert{a.GetName(), a.GetNode(), a.GetWhat(), a.GetNext()})
@@ -164,8 +165,22 @@ func (d *decade) replaceFixedSecrets(a shownAlert) {
 	}
 }
 
-// replaceRoot leaves the distribution to the verifiers' timers, and the intermediates to their automatic renewal.
+// replaceRoot leaves the distribution to the verifiers' timers, and the intermediates to renewals-blocked.
 func (d *decade) replaceRoot(shownAlert) {
 	d.types(replacingRoot, "key rotate pki/root")
-	d.types(replacingRoot, "ca create pki/root --subject CN=Root2")
+	d.types(replacingRoot, "ca create pki/root")
+}
+
+// moveIntermediates runs the commands of each renewal that is blocked by the new root. No other obstacle is expected.
+func (d *decade) moveIntermediates(a shownAlert) {
+	var blocked struct{ Items []struct{ Name, Detail string } }
+	d.types(replacingRoot, "report calendar -o json --alert "+a.Name).decode(d.t, &blocked)
+	for _, ca := range blocked.Items {
+		if !strings.Contains(ca.Detail, "another root") {
+			d.tally.outcome(ca.Name, fmt.Errorf("%w: %s", needlessWarning, ca.Detail))
+			continue
+		}
+		d.types(replacingRoot, "key rotate "+ca.Name)
+		d.types(replacingRoot, "ca create "+ca.Name+" --parent pki/root --publish-before 2d")
+	}
 }

@@ -20,7 +20,7 @@ import (
 // replaceAuthority notes what ends the trust in a CA, because verifiers do not see a key's state. It is left to a person, because it
 // stops every server below that CA.
 func (in *inquiry) replaceAuthority(ctx context.Context) {
-	name, parent, length := in.key.GetName(), suggest.Args("--parent PARENT"), uint32(0)
+	name, parent := in.key.GetName(), suggest.Args("--parent PARENT")
 	reply, err := in.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
 	if err != nil {
 		in.missing("the authority", err)
@@ -34,7 +34,6 @@ func (in *inquiry) replaceAuthority(ctx context.Context) {
 		in.noteProvider(provider)
 	}
 	for _, had := range reply.GetIssuer().GetCertificates() {
-		length = had.GetPathLength() // the latest counts, as it does for the parent
 		block, above := pem.Decode([]byte(had.GetChain()))
 		own, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes)
 		if err != nil || len(bytes.TrimSpace(above)) == 0 {
@@ -60,11 +59,7 @@ func (in *inquiry) replaceAuthority(ctx context.Context) {
 	in.yours("check", suggest.Command("conclave ca show %s", name)+
 		"   # do what its warnings say: a version may have more certificates")
 	in.yours("elsewhere", "have every authority outside this cluster that ever certified it revoke that, and authorities of SSH too")
-	certify := suggest.Args("conclave ca create %s %s", name, parent)
-	if length > 0 { // without it the authorities below could not be certified again
-		certify = certify.With("--path-length %d", length)
-	}
-	in.yours("certify", certify.With("--subject CN=NAME").String())
+	in.yours("certify", suggest.Args("conclave ca create %s %s", name, parent).String()) // it inherits the other terms
 }
 
 // recordOf finds the first certificate of a chain among those that authorities of the cluster have issued; nil if the caller sees none.
