@@ -153,9 +153,15 @@ func TestOnlyALaterSignatureOfAParentEndsAStop(t *testing.T) {
 	s.turnsDown(fsm.SetIssuer{Key: "k", Chain: &own}, fsm.CodeState, "cannot sign its own")
 	s.turnsDown(fsm.SetIssuer{Key: "k", Chain: new(s.signing("k"))}, fsm.CodeInvalid, "only the cluster")
 	s.turnsDown(fsm.StopIssuing{Key: "root"}, fsm.CodeInvalid, "only the revocation")
+	s.turnsDown(fsm.SetIssuer{Key: "k", Chain: s.chainFor("root")}, fsm.CodeState, "another parent")
+
+	// Version 3 has a certificate of the root, although none is installed.
+	s.must(fsm.UpdateKey{Name: "k", Primary: 3})
+	s.newCA("own", "own", 500*aDay)
+	s.turnsDown(fsm.SetIssuer{Key: "k", Chain: s.chainFor("own")}, fsm.CodeState, "another parent")
 	s.issuesWith("k")
 	s.must(fsm.SetIssuer{Key: "k", Chain: s.chainFor("root")})
-	s.issuesWith("k", 2)
+	s.issuesWith("k", 3)
 }
 
 func TestTheRaiseStopsARevokedCA(t *testing.T) {
@@ -291,6 +297,16 @@ func TestWhatEndsTheWaitOfAVersionCertifiedByHand(t *testing.T) {
 	s.revoke("k", 1, fsm.CauseCACompromise)
 	s.run(3)
 	s.issuesWith("k")
+
+	s = publishingByHand(t)
+	s.revoke("k", 2, "superseded")
+	s.run(3)
+	s.signsWith(1)
+
+	s = publishingByHand(t)
+	s.revoke("k", 1, "superseded")
+	s.run(1)
+	s.signsWith(2)
 }
 
 func TestAStandingOrderOutlastsASwitchByHand(t *testing.T) {

@@ -348,8 +348,9 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	}
 	told.Detail = "cause=" + string(revoked.Cause)
 	x.emit(told)
-	if revoked.Barrier == x.index {
+	if revoked.Barrier == x.index && revoked.Template == "" && x.state.FeatureLevel() >= GenerationsLevel {
 		x.stopAfter(&revoked)
+		x.followRevokedSwitches()
 	}
 	return nil
 }

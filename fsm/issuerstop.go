@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"slices"
 )
 
@@ -66,9 +67,9 @@ func (x *execution) stopRevoked(concerned func(*Issued) bool) {
 	}
 }
 
-// stopAfter follows a revocation. A restore replays each stop from its own event.
+// stopAfter follows the revocation of a CA certificate. A restore replays each stop from its own event.
 func (x *execution) stopAfter(revoked *Issued) {
-	if x.state.FeatureLevel() < GenerationsLevel || x.alone || revoked.Template != "" || revoked.Cause == causeSuperseded {
+	if x.alone || revoked.Cause == causeSuperseded {
 		return
 	}
 	x.stopRevoked(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
@@ -107,6 +108,26 @@ func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 	}
 	if len(next.Certificates) == 1 {
 		return is.MayBecomeRoot(i.Key)
+	}
+	return is.MayCertify(i.Key, next.Version, is.ParentOf(next))
+}
+
+// MayCertify refuses a version of a stopped CA that another parent had certified before the stop. What the version issues
+// would also verify under that certificate, so any parent could put it back into service there. An empty parent is external.
+func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
+	i := is.Of(name)
+	if i.StoppedAt == 0 {
+		return nil
+	}
+	had, _ := i.Chain(v)
+	elsewhere := had.Barred && (parent == "" || is.ParentOf(had) != parent)
+	key := Fingerprint(sha256.Sum256(is.state.KeyRecord(name).VersionRecord(v).PublicKey))
+	for c := range is.Unexpired() {
+		elsewhere = elsewhere || (c.Subject == key && c.Template == "" && c.Index < i.StoppedAt && c.Key != parent)
+	}
+	if elsewhere {
+		return refuse(CodeState, "version %d of %s had a certificate from another parent when the CA was stopped: "+
+			"rotate the key, and have the new version certified (conclave help ca-revoked)", v, name)
 	}
 	return nil
 }

@@ -97,6 +97,26 @@ func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duratio
 	k.putVersion(x, v)
 }
 
+// followRevokedSwitches follows the revocation of a CA certificate. A waiting version that may not issue loses its date, and
+// a sound one replaces a revoked version at once.
+func (x *execution) followRevokedSwitches() {
+	issuers := x.state.Issuers()
+	for _, one := range issuers.All() {
+		signing, _ := issuers.Signing(one.Key)
+		for _, c := range one.Chains {
+			k, _ := x.state.Key(one.Key)
+			switch v, _ := k.Version(c.Version); {
+			case !v.waitsToIssue():
+			case c.MayIssue(x.state) != nil:
+				k.putVersion(x, v.doneWaiting())
+			case signing.MayIssue(x.state) != nil:
+				v.Dates = v.Dates.with(func(d *Dates) { d.IssuesAt = x.state.now })
+				k.putVersion(x, v)
+			}
+		}
+	}
+}
+
 // doneWaiting returns a version that no longer waits to issue.
 func (v KeyVersion) doneWaiting() KeyVersion {
 	v.PublishFor = 0

@@ -362,11 +362,11 @@ func (a Authority) installable(s *fsm.State) error {
 		return nil
 	}
 	had, _ := s.Issuers().Of(a.Key).Chain(k.Primary)
-	err := had.Stands(s)
+	afterStop := s.Issuers().MayCertify(a.Key, k.Primary, a.Issuer)
 	if a.Key == a.Issuer {
-		err = cmp.Or(err, s.Issuers().MayBecomeRoot(a.Key))
+		afterStop = s.Issuers().MayBecomeRoot(a.Key)
 	}
-	if err != nil {
+	if err := cmp.Or(had.Stands(s), afterStop); err != nil {
 		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	return nil

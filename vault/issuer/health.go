@@ -27,7 +27,7 @@ func (i Issuer) replacementWarnings() (all []string) {
 	if versions := ca.Uncertified(); len(versions) > 0 {
 		which := fmt.Sprintf("version %d of %s has", versions[0], i.Key)
 		if len(versions) > 1 {
-			which = fmt.Sprintf("the %d newest versions of %s have", len(versions), i.Key)
+			which = fmt.Sprintf("%d later versions of %s have", len(versions), i.Key)
 		}
 		all = append(all, fmt.Sprintf("%s no certificate, so the CA still depends on version %d; see: conclave help ca-replace",
 			which, ca.Issuing().Version))

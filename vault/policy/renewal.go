@@ -100,7 +100,8 @@ func renewalObstacle(s *fsm.State, k *fsm.Key, at, now fsm.Time) string {
 	case errors.As(err, &lockout):
 		return fmt.Sprintf("%v; %s", err, lockout.wayOn())
 	case order.Parent == "":
-		return fmt.Sprintf("%v; %s%s", err, manual, suggest.Command("conclave ca create %s --request FILE", k.Name))
+		return fmt.Sprintf("%v; %s%s (conclave help ca-replace)", err, manual,
+			suggest.Command("conclave ca create %s --request FILE", k.Name))
 	case byState == nil || len(s.CredentialsOf(order.Owner, now)) == 0:
 		return fmt.Sprintf("%v; to take the order over: %s", err, suggest.Command("conclave ca create %s --auto-renew", k.Name))
 	case !s.Permit(fsm.OpIssue, k, *k.VersionRecord(order.Version), "").Allowed:

@@ -260,7 +260,7 @@ func (n *newIssuer) check(cmd *cobra.Command) error {
 	case n.key.GetIssues() != string(fsm.IssuesX509):
 	case n.present != nil && !n.given("subject") && !n.inheritsSubject():
 		return cli.BadArgument(n.key.GetName()+" is an intermediate CA, so its next certificate needs a parent",
-			"--parent NAME, or --request FILE for an external CA")
+			"--parent PARENT, for which you need issue-ca; or --request FILE for an external CA")
 	case n.request != "" && n.publishBefore != nil:
 		return cli.BadArgument("--publish-before is not part of a request", "give it to conclave ca install")
 	case !n.inheritsSubject() && !slices.ContainsFunc(n.certificate.GetSubject(), func(l *vaultpb.Label) bool { return l.GetName() == "CN" }):

@@ -168,6 +168,9 @@ func sayInstalled(e *cli.Env, set *vaultpb.SetIssuerRequest, i *vaultpb.Issuer) 
 	case set.GetPublishBefore() == nil:
 	case next == nil:
 		e.Say("version %d issues at once, because no other version could issue in the meantime", i.GetVersion())
+	case slices.ContainsFunc(i.GetWarnings(), func(w string) bool { return strings.Contains(w, "ca-logins") }):
+		e.Say("version %d issues from %s at the earliest, and version %d until then", next.GetVersion(),
+			plain.Stamp(next.GetIssuesFrom().AsTime()), i.GetVersion())
 	default:
 		e.Say("version %d issues from %s, and version %d until then; to switch earlier: %s", next.GetVersion(),
 			plain.Stamp(next.GetIssuesFrom().AsTime()), i.GetVersion(),

@@ -309,7 +309,9 @@ func keySetPrimary(e *cli.Env) *cobra.Command {
 	req := &vaultpb.UpdateKeyRequest{}
 	c := keyArg(e, "set-primary", "Choose the version that is used when none is named", func(cmd *cobra.Command, c *client.Client, name string) error {
 		req.Name, req.RequestId = name, e.Flags.RequestID
-		return e.Show(c.UpdateKey(cmd.Context(), req))
+		reply, err := c.UpdateKey(cmd.Context(), req)
+		defer warnOfSwitch(cmd.Context(), e, c, reply.GetKey())
+		return e.Show(reply, err)
 	})
 	versionFlag(e, c, &req.Primary, "an active version of the key")
 	cli.Required(c, "version")

@@ -116,6 +116,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			warnOfCopies(e, reply.GetKey(), req)
 			defer warnAfterwards(cmd.Context(), e, c, &vaultpb.ListDependantsRequest{Name: name, Version: req.GetVersion()})
 		}
+		if ch.action == vaultpb.KeyAction_KEY_ACTION_ACTIVATE {
+			defer warnOfSwitch(cmd.Context(), e, c, reply.GetKey())
+		}
 		if suspends && reply != nil {
 			defer warnOfCRLs(cmd.Context(), e, c, req.GetVersion(), reply.GetKey()) // deferred, as warnAfterwards is
 		}
@@ -217,4 +220,12 @@ func checkRefusal(req *vaultpb.ChangeKeyRequest, after *vaultpb.Key) error {
 	}
 	return kind.New(kind.Unsupported, "the compromise is recorded, but its signatures still verify with a warning: "+
 		"refusing them needs release 0.4 on every node, and feature level 3", nil)
+}
+
+// warnOfSwitch follows a command that may have changed the version with which a CA issues. The key may be nil.
+func warnOfSwitch(ctx context.Context, e *cli.Env, c *client.Client, k *vaultpb.Key) {
+	if k.GetIssues() == string(fsm.IssuesX509) {
+		ca, _ := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()}) // a failure loses only the warnings
+		e.Warn(ca.GetIssuer().GetWarnings())
+	}
 }
