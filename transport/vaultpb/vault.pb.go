@@ -117,6 +117,9 @@ const (
 	NodeAction_NODE_ACTION_DRAIN       NodeAction = 1 // once the call returns, the node uses no keys; it still replicates and votes
 	NodeAction_NODE_ACTION_UNDRAIN     NodeAction = 2 // the node uses keys again
 	NodeAction_NODE_ACTION_REMOVE      NodeAction = 3 // the node is drained, and has left the cluster when the call returns
+	// Like remove, but refused if no majority of the remaining voters responds, because the quorum would then depend on the node that is
+	// leaving. A node of release 0.6 or earlier rejects this action as invalid.
+	NodeAction_NODE_ACTION_REMOVE_IF_SAFE NodeAction = 4
 )
 
 // Enum value maps for NodeAction.
@@ -126,12 +129,14 @@ var (
 		1: "NODE_ACTION_DRAIN",
 		2: "NODE_ACTION_UNDRAIN",
 		3: "NODE_ACTION_REMOVE",
+		4: "NODE_ACTION_REMOVE_IF_SAFE",
 	}
 	NodeAction_value = map[string]int32{
-		"NODE_ACTION_UNSPECIFIED": 0,
-		"NODE_ACTION_DRAIN":       1,
-		"NODE_ACTION_UNDRAIN":     2,
-		"NODE_ACTION_REMOVE":      3,
+		"NODE_ACTION_UNSPECIFIED":    0,
+		"NODE_ACTION_DRAIN":          1,
+		"NODE_ACTION_UNDRAIN":        2,
+		"NODE_ACTION_REMOVE":         3,
+		"NODE_ACTION_REMOVE_IF_SAFE": 4,
 	}
 )
 
@@ -34197,13 +34202,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x12KEY_ACTION_DESTROY\x10\x06\x12\x1d\n" +
 	"\x19KEY_ACTION_CANCEL_DESTROY\x10\a\x12\x17\n" +
 	"\x13KEY_ACTION_ACTIVATE\x10\b\x12\x15\n" +
-	"\x11KEY_ACTION_REOPEN\x10\t*q\n" +
+	"\x11KEY_ACTION_REOPEN\x10\t*\x91\x01\n" +
 	"\n" +
 	"NodeAction\x12\x1b\n" +
 	"\x17NODE_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_ACTION_DRAIN\x10\x01\x12\x17\n" +
 	"\x13NODE_ACTION_UNDRAIN\x10\x02\x12\x16\n" +
-	"\x12NODE_ACTION_REMOVE\x10\x032\x8b\x17\n" +
+	"\x12NODE_ACTION_REMOVE\x10\x03\x12\x1e\n" +
+	"\x1aNODE_ACTION_REMOVE_IF_SAFE\x10\x042\x8b\x17\n" +
 	"\x04Keys\x12f\n" +
 	"\tCreateKey\x12#.conclave.vault.v1.CreateKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/api/v1/keys\x12g\n" +
 	"\x06GetKey\x12 .conclave.vault.v1.GetKeyRequest\x1a\x1b.conclave.vault.v1.KeyReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/keys/{name=**}\x12w\n" +
@@ -34267,7 +34273,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\fRenameObject\x12&.conclave.vault.v1.RenameObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:rename\x12\x82\x01\n" +
 	"\fImportObject\x12&.conclave.vault.v1.ImportObjectRequest\x1a\x1e.conclave.vault.v1.ObjectReply\"*\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/api/v1/objects/{key=**}:import\x12\x8e\x01\n" +
 	"\x0fGetObjectFolder\x12).conclave.vault.v1.GetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"*\x82\xd3\xe4\x93\x02$\x12\"/api/v1/object-folders/{folder=**}\x12\x91\x01\n" +
-	"\x0fSetObjectFolder\x12).conclave.vault.v1.SetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/object-folders/{folder=**}2\xda\x16\n" +
+	"\x0fSetObjectFolder\x12).conclave.vault.v1.SetObjectFolderRequest\x1a$.conclave.vault.v1.ObjectFolderReply\"-\x82\xd3\xe4\x93\x02':\x01*\"\"/api/v1/object-folders/{folder=**}2\x86\x17\n" +
 	"\aCluster\x12b\n" +
 	"\x06Status\x12 .conclave.vault.v1.StatusRequest\x1a\x1e.conclave.vault.v1.StatusReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/status\x12v\n" +
 	"\fListCalendar\x12&.conclave.vault.v1.ListCalendarRequest\x1a$.conclave.vault.v1.ListCalendarReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/calendar\x12\x84\x01\n" +
@@ -34289,9 +34295,9 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\vListTrusted\x12%.conclave.vault.v1.ListTrustedRequest\x1a#.conclave.vault.v1.ListTrustedReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/trusted\x12t\n" +
 	"\fGetAuthority\x12&.conclave.vault.v1.GetAuthorityRequest\x1a!.conclave.vault.v1.AuthorityReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/authority\x12\x86\x01\n" +
 	"\x10ReplaceAuthority\x12*.conclave.vault.v1.ReplaceAuthorityRequest\x1a!.conclave.vault.v1.AuthorityReply\"#\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/api/v1/authority:rotate\x12^\n" +
-	"\x04Seal\x12\x1e.conclave.vault.v1.SealRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/api/v1/seal\x12\xc2\x01\n" +
+	"\x04Seal\x12\x1e.conclave.vault.v1.SealRequest\x1a\x1d.conclave.vault.v1.OrderReply\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/api/v1/seal\x12\xee\x01\n" +
 	"\n" +
-	"ChangeNode\x12$.conclave.vault.v1.ChangeNodeRequest\x1a\".conclave.vault.v1.ChangeNodeReply\"j\x82\xd3\xe4\x93\x02d:\x01*Z!:\x01*\"\x1c/api/v1/nodes/{node}:undrainZ :\x01*\"\x1b/api/v1/nodes/{node}:remove\"\x1a/api/v1/nodes/{node}:drain\x12\x8d\x01\n" +
+	"ChangeNode\x12$.conclave.vault.v1.ChangeNodeRequest\x1a\".conclave.vault.v1.ChangeNodeReply\"\x95\x01\x82\xd3\xe4\x93\x02\x8e\x01:\x01*Z!:\x01*\"\x1c/api/v1/nodes/{node}:undrainZ :\x01*\"\x1b/api/v1/nodes/{node}:removeZ(:\x01*\"#/api/v1/nodes/{node}:remove-if-safe\"\x1a/api/v1/nodes/{node}:drain\x12\x8d\x01\n" +
 	"\x11RaiseFeatureLevel\x12+.conclave.vault.v1.RaiseFeatureLevelRequest\x1a).conclave.vault.v1.RaiseFeatureLevelReply\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/api/v1/feature-level\x12X\n" +
 	"\n" +
 	"SaveBackup\x12$.conclave.vault.v1.SaveBackupRequest\x1a\".conclave.vault.v1.SaveBackupReply0\x01\x12~\n" +
