@@ -219,7 +219,7 @@ type restoreFiles struct {
 // read returns the events of the moment number i that the files have.
 func (f restoreFiles) read(h timeline, i int) []fsm.Event {
 	return slices.DeleteFunc(slices.Clone(h[i].events), func(e fsm.Event) bool {
-		inLog := i <= f.log && (e.MattersToRestore() || e.SignedByWallet())
+		inLog := i <= f.log && (e.MattersToRestore() || e.InWalletHistory())
 		inRestrictions := i <= f.restrictions && (len(e.Command) > 0 || !f.sparse && e.MattersToRestore())
 		return !inLog && !inRestrictions
 	})
@@ -237,7 +237,7 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 	if err != nil {
 		p.Fatal(err)
 	}
-	m.CountAgain(m.Publish().Applied()+1, now, lost.Events)
+	m.CountAgain(m.Publish().Applied()+1, now, m.State(), lost.Events)
 	s, named := m.Publish(), map[uint64]bool{}
 	for _, e := range done.Lost {
 		named[e.Index] = true

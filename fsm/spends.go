@@ -97,10 +97,12 @@ func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at),
 
 // slide forgets what has left its window. Like the forgetting of request ids it follows the log's time, whatever the entry is, so an
 // idle wallet takes no memory.
-func (s *State) slide() {
+func (s *State) slide() { s.slideTo(s.now) }
+
+func (s *State) slideTo(t Time) {
 	for {
 		_, first, has := s.windows.ends.Min()
-		if !has || first.at.After(s.now) {
+		if !has || first.at.After(t) {
 			return
 		}
 		first.record.expire(s)

@@ -10,8 +10,11 @@ import (
 )
 
 // SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
-func (e Event) SignedByWallet() bool {
-	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject("")) && e.To != coinsEvent
+func (e Event) SignedByWallet() bool { return e.InWalletHistory() && e.To != coinsEvent }
+
+// InWalletHistory reports whether CountAgain needs the event: it records a wallet's signature, or the coins of a large transaction.
+func (e Event) InWalletHistory() bool {
+	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
 }
 
 // SignedAt is when that was: before the event's time, if a restore has counted the signature again.
@@ -32,20 +35,26 @@ type Recounted struct {
 
 // CountAgain adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on a state that nobody
 // serves. No rule is checked, because the signatures exist. Each signature takes one index, from the given one on. Events that are not
-// signatures of a wallet in this state are ignored, and so are copies.
-func (m *Machine) CountAgain(index uint64, now Time, lost []Event) (all []Recounted, events []Event) {
-	byWallet := map[KeyName]*recount{}
+// signatures of a wallet in this state are ignored, and so are copies. Backup is the state as it was saved, before the restore advanced
+// its time.
+func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event) (all []Recounted, events []Event) {
+	byWallet, coins := map[KeyName]*recount{}, coinsByTransaction(lost)
 	for _, e := range distinctSignatures(lost) {
 		k := m.work.KeyRecordByID(KeyID(e.SubjectID))
 		if k == nil || m.work.Wallets().Of(k.Name) == nil {
 			continue
 		}
 		if byWallet[k.Name] == nil {
-			byWallet[k.Name] = newRecount(m.work, k.Name)
+			byWallet[k.Name] = newRecount(m.work, backup, k)
 		}
 		x := m.alone(index, Entry{Command: SignTransfer{}.Command(e.Action), Actor: e.Actor, Time: now}, e.Time)
-		byWallet[k.Name].add(x, ReadSigned(e))
-		x.emit(Event{Subject: e.Subject, SubjectID: e.SubjectID, Version: e.Version, To: e.To, Detail: e.Detail})
+		m.work.slideTo(min(e.Time, m.work.now)) // the signature meets the window that it met the first time
+		parts := append(slices.Clone(coins[e.transaction()]), e)
+		whole, _ := WithCoins(parts)
+		byWallet[k.Name].add(x, ReadSigned(whole[0]))
+		for _, part := range parts {
+			x.emit(Event{Subject: e.Subject, SubjectID: e.SubjectID, Version: e.Version, To: part.To, Detail: part.Detail})
+		}
 		events = append(events, x.events...)
 		index++
 	}
@@ -75,47 +84,123 @@ func distinctSignatures(events []Event) (all []Event) {
 	return all
 }
 
+// transaction identifies the transaction that an event of a wallet's history belongs to.
+func (e Event) transaction() string { return e.SubjectID + " " + ReadSigned(e).ID }
+
+// coinsByTransaction returns the events with the coins of large transactions, without copies.
+func coinsByTransaction(events []Event) map[string][]Event {
+	all := map[string][]Event{}
+	for _, e := range events {
+		if !e.InWalletHistory() || e.SignedByWallet() {
+			continue
+		}
+		e.Detail = e.Fields().Without(firstAt).String()
+		id := e.transaction()
+		if !slices.ContainsFunc(all[id], func(known Event) bool { return known.Detail == e.Detail }) {
+			all[id] = append(all[id], e)
+		}
+	}
+	return all
+}
+
 // recount counts the lost signatures of one wallet.
 type recount struct {
 	Recounted
-	spendOf map[string]string // the id of a spend, by the id of one of its transactions
+	spendOf map[string]*spend // by the id of one of its transactions; it may have changed or expired since
 }
 
-func newRecount(s *State, name KeyName) *recount {
-	r := &recount{Recounted{Wallet: name}, map[string]string{}}
-	for _, p := range ofWallet(s.spends, name) {
+// newRecount puts back the spends and withdrawal ids that have expired since the backup. A lost fee bump may have kept them alive, and
+// only they say which inputs it shares with the transactions before it. The others expire again.
+func newRecount(s, backup *State, k *Key) *recount {
+	r := &recount{Recounted{Wallet: k.Name}, map[string]*spend{}}
+	if backup.KeyRecordByID(k.ID) == nil {
+		return r
+	}
+	for _, p := range ofWallet(backup.spends, k.Name) {
+		if _, has := s.spends.Get(p.id()); !has {
+			p.put(s, s.Wallets().Of(k.Name))
+		}
 		for _, g := range p.Signings {
-			r.spendOf[g.ID] = p.id()
+			r.spendOf[g.ID] = p
+		}
+	}
+	for _, u := range ofWallet(backup.withdrawals, k.Name) {
+		if _, has := s.withdrawals.Get(u.id()); !has {
+			u.put(s)
 		}
 	}
 	return r
+}
+
+// join returns the spend that a lost transaction belongs to, and what it consumes in common with every transaction that it replaces.
+// A later replacement must consume one of those, so naming too much would pay a withdrawal twice. The list is empty if the log does not
+// show any.
+func (r *recount) join(s *State, c *SignTransfer, replaces string) (before *spend, shared []string) {
+	before, shared = s.Wallets().replaced(c, c.Transfer.Hash()), c.Consumes
+	earlier := r.spendOf[replaces]
+	if earlier != nil && replaces != "" {
+		p, live := s.spends.Get(earlier.id())
+		switch {
+		case !live:
+		case c.Nonce != nil, len(shared) == 0 && len(p.Consumes) == 1, strings.HasPrefix(p.Consumes[0], lostMark):
+			return p, p.Consumes // there is nothing to narrow
+		case len(shared) == 0: // it has kept some of the inputs, and the log does not say which
+			return p, nil
+		case len(intersection(p.Consumes, shared)) > 0:
+			before = p
+		}
+	}
+	linked := len(before.Signings) > 0
+	if linked {
+		shared = intersection(before.Consumes, shared)
+	}
+	for _, id := range c.Transfer.withdrawals() { // as in decision.byWithdrawal
+		used, has := s.withdrawals.Get(inWallet(c.Name, id))
+		if !has || used.Spend == before.Index || replaces == "" && used.Last != c.ID {
+			continue
+		}
+		if kept := intersection(shared, used.Consumes); len(kept) > 0 {
+			shared, linked = kept, true
+		}
+	}
+	switch {
+	case linked || replaces == "" || len(shared) == 1:
+		return before, shared
+	case earlier != nil: // the restored rules have a shorter period
+		return before, intersection(earlier.Consumes, shared)
+	}
+	return before, nil
+}
+
+// intersection returns the items of a that b has too, in a's order.
+func intersection(a, b []string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(item string) bool { return !slices.Contains(b, item) })
 }
 
 func (r *recount) add(x *execution, t SignedTransaction) {
 	s, w := x.state, x.state.Wallets().Of(r.Wallet)
 	c, chain := r.command(w, t), w.chain(t.ChainID)
 	hash := c.Transfer.Hash()
-	before := s.Wallets().replaced(&c, hash)
-	if p, has := s.spends.Get(r.spendOf[t.Replaces]); has && t.Replaces != "" {
-		before, c.Consumes = p, p.Consumes
-	}
-	if len(c.Consumes) == 0 { // the event does not name its inputs, so only the same transaction can join this one: see Rejoin
-		c.Consumes = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
+	before, shared := r.join(s, &c, t.Replaces)
+	if len(shared) == 0 { // only the same transaction can join this one: see Rejoin
+		shared = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
 	}
 	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
 	g := signing{Transfer: hash, Payments: chain.counted(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
 	if s.FeatureLevel() >= WayOutLevel {
 		g.By = cmp.Or(cmp.Or(before.signing(hash), &g).By, x.entry.Actor)
 	}
-	next := before.with(g, c.Consumes)
+	next := before.with(g, shared)
+	next.Consumes = shared
 	if len(before.Signings) == 0 {
 		next.Index = x.index
 	} else {
 		before.remove(s, w)
 	}
 	next.put(s, w)
-	r.spendOf[t.ID] = next.id()
-	c.bindWithdrawals(s, w, next, x.first, nil)
+	r.spendOf[t.ID] = next
+	// The event does not say whether the ids came with a confirmation, so they are kept as if they did.
+	c.bindWithdrawals(s, w, next, max(c.rememberedUntil(w, x.first), confirmableUntil(x.first)), nil)
 	if before.signing(hash) == nil {
 		c.changeAllowances(s)
 	}
@@ -161,6 +246,8 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 	return c
 }
 
+const lostMark = "lost/"
+
 // lostPrefix begins what a recounted transfer consumes if its event does not say. It covers the payments, so that an event which
 // understates them, in a log that nobody has signed, cannot get a transaction past the limits.
 func (t *Transfer) lostPrefix() string {
@@ -168,7 +255,7 @@ func (t *Transfer) lostPrefix() string {
 	for _, p := range t.Payments {
 		text = fmt.Appendln(text, p.To, p.Token, p.Amount.Int())
 	}
-	return fmt.Sprintf("lost/%x/", sha256.Sum256(text))
+	return fmt.Sprintf("%s%x/", lostMark, sha256.Sum256(text))
 }
 
 // Rejoin makes a transaction that a restore has counted consume what the restore recorded for it, so that replicas take it for a

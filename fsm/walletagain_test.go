@@ -25,7 +25,7 @@ func (x *exchange) loses(sign func(signs func(fsm.SignTransfer))) (lost []fsm.Ev
 }
 
 func (x *exchange) countAgain(lost []fsm.Event) ([]fsm.Recounted, []fsm.Event) {
-	counted, events := x.m.CountAgain(x.index+1, x.clock, lost)
+	counted, events := x.m.CountAgain(x.index+1, x.clock, x.m.State(), lost)
 	x.index = max(x.index, x.m.Publish().Applied())
 	x.reload()
 	return counted, events

@@ -126,7 +126,7 @@ func (c SignTransfer) sign(x *execution) error {
 		d.before.remove(s, d.wallet)
 	}
 	next.put(s, d.wallet)
-	c.bindWithdrawals(s, d.wallet, next, s.now, d.accepted)
+	c.bindWithdrawals(s, d.wallet, next, c.rememberedUntil(d.wallet, s.now), d.accepted)
 	if d.known == nil {
 		for _, a := range s.lapsedAllowances(&c, d.allowancesOverLimit()) {
 			a.remove(s)

@@ -103,13 +103,16 @@ func (c *SignTransfer) rememberedUntil(w *Wallet, at Time) Time {
 	until := at.Add(w.Rules.Period)
 	signed := func(c Confirmation) bool { return len(c.Signature) > 0 }
 	if signed(c.Confirmation) || slices.ContainsFunc(c.Confirmations, signed) || !w.Account.Chain.Replaces() {
-		until = max(until, at.Add(clockGrace+ConfirmationLife)) // until every confirmation that was issued for it so far has expired
+		until = max(until, confirmableUntil(at))
 	}
 	if expiration := c.Validity.Expiration; !expiration.IsZero() {
 		until = max(until, min(expiration, at.Add(maxValidity)).Add(clockGrace))
 	}
 	return until
 }
+
+// confirmableUntil is when every confirmation that was issued up to the given time has expired.
+func confirmableUntil(at Time) Time { return at.Add(clockGrace + ConfirmationLife) }
 
 // RememberedUntil is when the cluster would forget the withdrawal ids of an allowed transaction; zero if it has none.
 func (a Assessment) RememberedUntil() Time {
@@ -120,9 +123,8 @@ func (a Assessment) RememberedUntil() Time {
 	return d.rememberedUntil(d.wallet, d.state.now)
 }
 
-// bindWithdrawals ties the transaction's ids to the spend that it has joined at a time. Accepted is as in decision.
-func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, at Time, accepted map[string]Time) {
-	until := c.rememberedUntil(w, at)
+// bindWithdrawals ties the transaction's ids to the spend that it has joined, until the given time. Accepted is as in decision.
+func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time, accepted map[string]Time) {
 	for _, id := range c.Transfer.withdrawals() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
 		if s.FeatureLevel() >= WayOutLevel {

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // later is a file that knows what was revoked after a backup.
@@ -49,7 +50,7 @@ func openLater(path string, saved backup.Manifest, logKeys []*datakey.Key) (late
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return openOldDisk(path, saved, logKeys)
 	}
-	f, err := os.Open(path)
+	f, err := wholefile.OpenStored(path)
 	if err != nil {
 		return later{}, err
 	}
@@ -128,7 +129,7 @@ func (l *inClear) take(e fsm.Event) {
 	if e.BringsMaterial() {
 		l.material = e.Leaf + 1
 	}
-	if e.MattersToRestore() || e.SignedByWallet() {
+	if e.MattersToRestore() || e.InWalletHistory() {
 		l.events = append(l.events, e)
 	}
 }

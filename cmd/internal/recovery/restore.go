@@ -336,7 +336,7 @@ func (r *Restoration) fill(
 	if err := s.apply(index, signed, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
 		return err
 	}
-	if err := r.takeAgain(s, key); err != nil {
+	if err := r.takeAgain(s, state, key); err != nil {
 		return err
 	}
 	if backedUp := (fsm.RecordWalletBackup{Index: r.saved.Index}); len(state.Wallets().FirstIn(backedUp.Index)) > 0 {
@@ -402,7 +402,7 @@ func (r *Restoration) laterEvents(key *ceremony.BackupIdentity) (all []fsm.Event
 
 // takeAgain applies what took a right away after the backup, in its order, and says of each what came of it. Then it counts what
 // wallets have signed, and names the keys that are lost.
-func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error {
+func (r *Restoration) takeAgain(s *Survivor, saved *fsm.State, key *ceremony.BackupIdentity) error {
 	all, err := r.laterEvents(key)
 	if err != nil {
 		return err
@@ -429,7 +429,7 @@ func (r *Restoration) takeAgain(s *Survivor, key *ceremony.BackupIdentity) error
 		r.tell.of(AddedAccess(done.Added))
 	}
 	r.tell.of(AlertsLost{r.saved.Time})
-	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), all)
+	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), saved, all)
 	s.keep(events)
 	for _, w := range wallets {
 		r.tell.of(Recounted(w))
