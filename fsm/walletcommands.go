@@ -97,6 +97,10 @@ func (c SetWalletRules) replay(r *restore) Taken {
 	return r.finish(keySubject(c.Name))
 }
 
+// WhyWalletHeld begins the stored cause of a request that releases a wallet in a new epoch. Replay depends on the text.
+const WhyWalletHeld = "what the wallet signed before the restore or recovery may be missing from its limits and its history: " +
+	"compare them with the chain"
+
 // ReleaseWallet ends the hold of a wallet after a new epoch began. Its approvers accept that what it signed last may not be counted.
 // It also ends a stop after refusals.
 type ReleaseWallet struct {
@@ -114,8 +118,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	}
 	from, why := "stopped", was.WhyStopped()
 	if ws.Held(was) {
-		from, why = "held", "what the wallet signed before the restore or recovery may be missing from its limits and its history: "+
-			"compare them with the chain"
+		from, why = "held", WhyWalletHeld
 		if was.Stopped {
 			why += "; " + was.WhyStopped()
 		}

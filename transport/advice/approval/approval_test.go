@@ -351,6 +351,16 @@ func TestARescuePromisesOnlyWhatItCanMove(t *testing.T) {
 	has(t, lines(b.Lead), "any amount of each asset that a rescue can move to "+shop)
 }
 
+func TestAReleaseAfterARestoreWarnsOfForgottenWithdrawals(t *testing.T) {
+	release := fsm.ReleaseWallet{Name: "hot"}
+	held := reported(t, release, &vaultpb.ChangeRequest{Why: fsm.WhyWalletHeld})
+	has(t, lines(held.Reported), "! withdrawals: the ids that were signed last may be forgotten", "only broadcasts those bytes again")
+	stopped := reported(t, release, &vaultpb.ChangeRequest{Why: "wallet hot is stopped after too many refusals"})
+	if len(stopped.Reported) != 1 {
+		t.Errorf("the release of a stopped wallet says: %s", lines(stopped.Reported))
+	}
+}
+
 func TestACauseHasItsAmountAndPeriod(t *testing.T) {
 	says := &vaultpb.ChangeRequest{Why: "the total to any address would be above 5000 10s in 24h0m0s"}
 	has(t, lines(reported(t, paying(fsm.KindTransfer), says).Reported), "above 5,000 10s in 24 hours")

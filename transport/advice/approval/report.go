@@ -31,6 +31,14 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 		} else {
 			b.Reported = append(b.Reported, changesOfRules(printedChanges(differences))...)
 		}
+	case fsm.ReleaseWallet:
+		if strings.HasPrefix(why, fsm.WhyWalletHeld) { // a wallet that has only stopped has forgotten nothing
+			b.Reported = append(b.Reported,
+				warning("withdrawals", "the ids that were signed last may be forgotten, and could be paid again; a restore without a later "+
+					"log forgets all since its backup, which is up to an hour with automatic backups"),
+				fact("check first", "the application has marked each withdrawal that has a stored transaction as signed, and only "+
+					"broadcasts those bytes again"))
+		}
 	case fsm.ChangeKey:
 		if c.Action == fsm.ActionDestroy && b.open {
 			b.Reported = append(b.Reported, destruction(c, r, now)...)

@@ -46,7 +46,11 @@ func unusable(w io.Writer, e recovery.Unusable) {
 	listKeys(w, e.Named, "these keys are held, even after a release of all keys",
 		"Read why (conclave log list --action key.hold), and release each one: conclave key release NAME")
 	listKeys(w, e.Wallets, "these wallets sign nothing until their approvers release them",
-		"Compare each one's history with the chain, and run: conclave wallet release NAME")
+		"Withdrawal ids that were signed in the lost entries are forgotten, and could be paid again. After a restore without a later "+
+			"log, those are all ids since the backup or its increment: up to an hour with automatic backups.\n"+
+			"Before the release, have the application mark each withdrawal that has a stored transaction as signed, and only "+
+			"broadcast those bytes again (conclave help wallets).\n"+
+			"Compare each one's history with the chain, and run: conclave wallet release NAME")
 	listKeys(w, e.Outdated, "these login providers and external CAs admit nobody, because they were changed after the backup",
 		"Set each one again from your own records: conclave provider add, or conclave client-cert trust")
 }

@@ -17,6 +17,19 @@ func TestTheEntryThatPanicsIsNotToBeRepeated(t *testing.T) {
 	}
 }
 
+func TestHeldWalletsWarnOfForgottenWithdrawals(t *testing.T) {
+	for _, wallets := range [][]fsm.KeyName{nil, {"hot"}} {
+		var out strings.Builder
+		To(&out)(recovery.Unusable{Named: []fsm.KeyName{"other"}, Wallets: wallets})
+		text := strings.Join(strings.Fields(out.String()), " ")
+		for _, want := range []string{"could be paid again", "up to an hour", "only broadcast those bytes again"} {
+			if strings.Contains(text, want) != (wallets != nil) {
+				t.Errorf("with the wallets %v, looking for %q: %s", wallets, want, &out)
+			}
+		}
+	}
+}
+
 func TestALostCertificatePointsToThePreviousPair(t *testing.T) {
 	for action, want := range map[fsm.Action]bool{"certificate.issue": true, fsm.ActionSuspend: false} {
 		var out strings.Builder
