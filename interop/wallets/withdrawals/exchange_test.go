@@ -96,12 +96,19 @@ func newExchange(t *testing.T) *exchange {
 	}
 	e.chain = simulated.NewBackend(genesis,
 		simulated.WithMinerMinTip(minTip), func(cfg *gethnode.Config, _ *ethconfig.Config) { cfg.IPCPath = e.path("geth.ipc") })
-	e.db = must(openDatabase(e.path("test.db"), "hot"))
+	e.db = must(openDatabase(e.path("test.db"), e.account()))
 	t.Cleanup(func() { e.check(errors.Join(e.db.Close(), e.chain.Close(), e.sdk.Close())) })
 	return e
 }
 
 func (e *exchange) path(name string) string { return filepath.Join(e.cluster.Dir, name) }
+
+// account is the database's owner, as the program names it.
+func (e *exchange) account() string { return e.hot.Hex() + " on chain 1337" }
+
+func (e *exchange) identity(custodian string) string {
+	return filepath.Join(filepath.Dir(e.cluster.CACert), custodian+".custodian")
+}
 
 func (e *exchange) check(err error) {
 	e.t.Helper()
@@ -112,7 +119,7 @@ func (e *exchange) check(err error) {
 
 func (e *exchange) reopen(file string) {
 	e.check(e.db.Close())
-	e.db = must(openDatabase(e.path(file), "hot"))
+	e.db = must(openDatabase(e.path(file), e.account()))
 }
 
 // round runs one round of a new service. If that panics with errCrash, only the database's file is left of it.
@@ -182,8 +189,7 @@ func (e *exchange) expect(id string, want state, note string) *withdrawal {
 func (e *exchange) decide(id, verdict string, custodians ...string) {
 	e.t.Helper()
 	for _, name := range custodians {
-		identity := filepath.Join(filepath.Dir(e.cluster.CACert), name+".custodian")
-		e.cluster.Run(e.t, fmt.Sprintf("conclave request %s %s --identity %s", verdict, e.get(id).Request, identity))
+		e.cluster.Run(e.t, fmt.Sprintf("conclave request %s %s --identity %s", verdict, e.get(id).Request, e.identity(name)))
 	}
 }
 

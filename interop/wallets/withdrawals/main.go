@@ -22,6 +22,12 @@
 //
 // Start reading at service.go.
 //
+// # After a restore of the cluster
+//
+// A restored cluster may have forgotten the ids that it signed last. Before the wallet is released, stop the service and run it once with
+// -after-restore. That marks each withdrawal that has a stored transaction as signed, and exits. From then on the service only
+// broadcasts those bytes again, and does not raise their fees. Keep the current database: an older copy has forgotten the same ids.
+//
 // # What it leaves to you
 //
 // It pays only the chain's own coin, from one address that nothing else may send from. It does not pass a second service's
@@ -59,6 +65,8 @@ var (
 	interval   = flag.Duration("interval", 4*time.Second, "the pause between two rounds")
 	bumpAfter  = flag.Uint64("bump-after", 5, "raise the fee of a transaction that is not mined after this many `blocks`")
 	maxFee     = flag.Uint64("max-fee", params.Ether/100, "the highest fee of a transaction in `wei`; at most the rules' fees.per_transaction")
+
+	afterRestore = flag.Bool("after-restore", false, "mark the withdrawals that have a stored transaction as signed, and exit")
 )
 
 func main() {
@@ -104,6 +112,19 @@ func run(ctx context.Context) error {
 	}
 	defer func() { _ = db.Close() }() // every change is on disk already
 
+	s := &service{
+		store: db, conclave: conclave, chain: chain, log: slog.Default(),
+		wallet: *walletName, from: common.HexToAddress(address), chainID: chainID,
+		bumpAfter: *bumpAfter, maxFee: new(big.Int).SetUint64(*maxFee),
+	}
+	if *afterRestore {
+		marked, err := s.markSigned()
+		if err == nil {
+			fmt.Printf("withdrawals marked as signed: %d\n", marked)
+		}
+		return err
+	}
+
 	if left, err := os.Lstat(*socketPath); err == nil && left.Mode().Type() == os.ModeSocket {
 		_ = os.Remove(*socketPath) // a crash has left it behind; if it stays, Listen reports that
 	}
@@ -113,11 +134,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	server := &http.Server{Handler: orders(db), ReadTimeout: 10 * time.Second}
-	s := &service{
-		store: db, conclave: conclave, chain: chain, log: slog.Default(),
-		wallet: *walletName, from: common.HexToAddress(address), chainID: chainID,
-		bumpAfter: *bumpAfter, maxFee: new(big.Int).SetUint64(*maxFee),
-	}
 
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return server.Serve(listener) })

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -26,9 +27,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func (e *exchange) program() *harness.Process {
+func (e *exchange) program(flags ...string) *harness.Process {
 	cmd := exec.Command(must(os.Executable()), "-wallet", "hot", "-chain", e.path("geth.ipc"), "-interval", "20ms",
 		"-db", e.path("withdrawals.db"), "-socket", e.path("withdrawals.sock"))
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = []string{
 		asProgram + "=1", "CONCLAVE_ADDR=" + e.cluster.Nodes[0].API, "CONCLAVE_CACERT=" + e.cluster.CACert,
 		"CONCLAVE_TOKEN_FILE=" + e.path("payouts.token"),
@@ -73,6 +75,83 @@ func TestTheProgramSurvivesAKill(t *testing.T) {
 	if code := must(second.Stop(time.Minute)); code != 0 {
 		t.Errorf("SIGTERM ends it with the code %d: %s", code, second.Output())
 	}
+}
+
+func TestARestoreWithoutALogPaysOnce(t *testing.T) {
+	t.Parallel()
+	e := newExchange(t)
+	e.reopen("withdrawals.db")
+	e.cluster.Run(t, "conclave backup save before.backup")
+	e.order("mined", customer, ether(1))
+	e.check(e.round())
+	e.chain.Commit()
+	e.muted = true
+	e.order("unsent", customer, ether(2))
+	e.check(e.round())
+	e.order("unstored", capped, ether(3))
+	e.loseSignature()
+
+	if said := e.restore("before.backup"); !strings.Contains(said, "could be paid again") {
+		t.Errorf("the restore says: %s", said)
+	}
+	e.check(e.db.Close())
+	mark := e.program("-after-restore")
+	if code := must(mark.Wait(time.Minute)); code != 0 || !strings.Contains(mark.Output(), "marked as signed: 2") {
+		t.Fatalf("marking ends with the code %d: %s", code, mark.Output())
+	}
+	e.reopen("withdrawals.db")
+	if shown := e.release(); !strings.Contains(shown, "could be paid again") {
+		t.Errorf("the approvers see: %s", shown)
+	}
+
+	e.finalise() // a fee bump would be due
+	e.muted = false
+	for _, id := range []string{"mined", "unsent", "unstored"} {
+		e.finish(id, paid)
+	}
+	e.expectChain(3, balances{customer: 3, capped: 3})
+	history := e.cluster.Run(t, "conclave wallet history hot -o json")
+	if strings.Contains(history, `"mined"`) || strings.Contains(history, `"unsent"`) || !strings.Contains(history, `"unstored"`) {
+		t.Errorf("the restored cluster must have signed only the withdrawal without a stored transaction: %s", history)
+	}
+}
+
+// restore replaces the cluster with one node that has only the backup. It returns what the restore says, with single blanks.
+func (e *exchange) restore(backup string) string {
+	t, c := e.t, e.cluster
+	t.Helper()
+	c.Stop()
+	c.Run(t, "mkdir new; sed '/^peers:/,$d' "+c.Nodes[0].Settings()+" >new/node.yaml")
+	restore := "conclave restore " + backup + " --config new/node.yaml --complete"
+	groups := regexp.MustCompile(`\b[0-9a-f]{4}(-[0-9a-f]{4}){7}`).FindAllString(c.Run(t, restore+" --reason test --out request 2>&1"), 2)
+	for _, name := range []string{"alice", "bob"} {
+		c.Run(t, fmt.Sprintf("conclave custodian answer request --identity %s --fingerprint %s --give-up n1 --complete --out %s.answer",
+			e.identity(name), strings.Join(groups, "-"), name))
+	}
+	said := c.Run(t, restore+" --answer alice.answer --answer bob.answer 2>&1")
+	c.Background(t, "exec conclave server --config new/node.yaml")
+	for _, name := range []string{"alice", "bob"} {
+		rig.Eventually(t, "the unsealing", func() error {
+			_, err := c.Try("conclave unseal --identity " + e.identity(name))
+			return err
+		})
+	}
+	c.Leader(t)
+	return strings.Join(strings.Fields(said), " ")
+}
+
+// release has the custodians release the wallet. It returns the request as they see it, with single blanks.
+func (e *exchange) release() string {
+	t, c := e.t, e.cluster
+	t.Helper()
+	var asked struct{ Request string }
+	e.check(json.Unmarshal([]byte(c.Run(t, "conclave wallet release hot -o json 2>/dev/null || test $? = 5")), &asked))
+	shown := c.Run(t, "conclave request show "+asked.Request)
+	for _, name := range []string{"alice", "bob"} {
+		c.Run(t, fmt.Sprintf("conclave request approve --yes %s --identity %s", asked.Request, e.identity(name)))
+	}
+	c.Run(t, "conclave wallet release hot")
+	return strings.Join(strings.Fields(shown), " ")
 }
 
 func TestOrders(t *testing.T) {
