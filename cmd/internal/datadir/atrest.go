@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
@@ -96,7 +95,7 @@ func SaveSealed(dir, name string, key *datakey.Key, content []byte) error {
 
 // ReadSealed undoes SaveSealed. datakey.ErrOpen for a file that was changed.
 func ReadSealed(dir, name string, key *datakey.Key) ([]byte, error) {
-	sealed, err := os.ReadFile(filepath.Join(dir, name))
+	sealed, err := wholefile.ReadStored(filepath.Join(dir, name))
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 
@@ -143,7 +142,7 @@ func readNote(dir, name string) []byte {
 
 // read returns nil for a file that cannot be read.
 func read(path string) []byte {
-	content, err := os.ReadFile(path)
+	content, err := wholefile.ReadStored(path)
 	if err != nil {
 		return nil
 	}

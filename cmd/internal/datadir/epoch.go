@@ -31,7 +31,7 @@ func KeepRequest(dir string, r epoch.Request) error {
 
 // KeptRequest reads the last request of a data directory.
 func KeptRequest(dir string) (r epoch.Request, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, RequestFile))
+	text, err := wholefile.ReadStored(filepath.Join(dir, RequestFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return r, errors.New("no request was made on this machine, or it was already completed: create one first, without --answer")
 	}

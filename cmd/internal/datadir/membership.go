@@ -48,10 +48,10 @@ func LoadMembership(dir string) (members.Membership, error) {
 	if err := Check(dir); err != nil {
 		return m, err
 	}
-	if why, err := os.ReadFile(filepath.Join(dir, GivenUpFile)); err == nil {
+	if why, err := wholefile.ReadStored(filepath.Join(dir, GivenUpFile)); err == nil {
 		return m, fmt.Errorf("%w: %s", ErrGivenUp, why)
 	}
-	b, err := os.ReadFile(filepath.Join(dir, MembershipFile))
+	b, err := wholefile.ReadStored(filepath.Join(dir, MembershipFile))
 	if errors.Is(err, os.ErrNotExist) {
 		if _, err := os.Stat(RaftPath(dir)); err == nil { // it would found another cluster, or join with a spent token
 			return m, fmt.Errorf("%s contains a node's data, but %s, which identifies the node, is missing; %s", dir, MembershipFile, giveBack)
@@ -86,11 +86,11 @@ const giveBack = "restore it from any backup of this node. If you have none, " +
 // MendMembership brings back what was lost or damaged of the membership, from the copy that lies among the notes, with a checksum; or the copy.
 func MendMembership(dir string) error {
 	path, spare := filepath.Join(dir, MembershipFile), filepath.Join(dir, NotesDir, MembershipFile)
-	now, err := os.ReadFile(path)
+	now, err := wholefile.ReadStored(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil // whoever needs it says so
 	}
-	kept, err := os.ReadFile(spare)
+	kept, err := wholefile.ReadStored(spare)
 	if err == nil {
 		kept, err = store.WithoutSum(kept)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 const (
@@ -144,7 +145,7 @@ func hasMagic(dir, magic string) bool {
 	if err != nil || len(paths) == 0 {
 		return false
 	}
-	f, err := os.Open(paths[0])
+	f, err := wholefile.OpenStored(paths[0])
 	if err != nil {
 		return false
 	}

@@ -9,10 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // ErrNotLegacy means that a directory is not the data directory of a node of release f15aee9.
@@ -37,7 +37,7 @@ func ReadNode(dir string) (*Node, error) {
 		Node    fsm.NodeID `json:"node"`
 		Secrets []byte     `json:"secrets"`
 	}
-	text, err := os.ReadFile(filepath.Join(dir, "membership.json"))
+	text, err := wholefile.ReadStored(filepath.Join(dir, "membership.json"))
 	if err == nil {
 		err = json.Unmarshal(text, &membership)
 	}

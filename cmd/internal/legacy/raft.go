@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // newestSnapshot reads the snapshot with the highest index in a data directory. Without one, it returns the empty state.
@@ -35,7 +36,7 @@ func newestSnapshot(dataDir string) (*State, error) {
 	if newest == "" {
 		return NewState(), nil
 	}
-	data, err := os.ReadFile(newest)
+	data, err := wholefile.ReadStored(newest)
 	if err != nil {
 		return nil, err
 	}

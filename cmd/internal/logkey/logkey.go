@@ -203,7 +203,7 @@ func ReadDeposits(dir string) (Deposits, error) {
 }
 
 func readDeposits(path string) (Deposits, error) {
-	f, err := os.Open(path)
+	f, err := wholefile.OpenStored(path)
 	if err != nil {
 		return Deposits{}, err
 	}

@@ -3,12 +3,12 @@ package recovery
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // WithIncrement adds the file with the keys that were made after a backup, if a node has saved one beside it.
@@ -58,7 +58,7 @@ func (r *Restoration) takeIncrement(logs []string) (others []string, err error) 
 
 // openIfBackup returns nil for a folder, and for a file that is not a zip archive.
 func openIfBackup(path string) (*backup.File, error) {
-	f, err := os.Open(path)
+	f, err := wholefile.OpenStored(path)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ const maxFile = 64 << 20
 var errLarge = fmt.Errorf("it has more than %d MiB, which no file of a log has", maxFile>>20)
 
 func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
+	f, err := wholefile.OpenStored(path)
 	if err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ func FloorIn(dir string, key *datakey.Key) (f Floor, err error) {
 	if f.Leaf, err = segment.FirstOf(path); err != nil || key == nil {
 		return f, err
 	}
-	file, err := os.Open(path)
+	file, err := wholefile.OpenStored(path)
 	if err != nil {
 		return Floor{}, err
 	}

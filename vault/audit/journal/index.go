@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // An index stands beside a segment that is full: for each record a keyed hash of its subject and its place, sorted, so that the
@@ -238,7 +239,7 @@ var errIndex = errors.New("journal: the index does not fit its segment")
 
 // readIndex returns at most n bytes of a segment's index file.
 func readIndex(s seen, offset, n int) ([]byte, error) {
-	f, err := os.Open(indexPath(s.Path))
+	f, err := wholefile.OpenStored(indexPath(s.Path))
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/internal/system"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than 64 KiB. The rest is room for a seal.
@@ -203,7 +204,7 @@ func Open(path, magic string, sum Sum) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.Open(path)
+	file, err := wholefile.OpenStored(path)
 	if err != nil {
 		return nil, err
 	}
@@ -310,7 +311,7 @@ type Reader struct {
 
 // From begins to read at a record that the file must hold.
 func (f *File) From(number uint64) (*Reader, error) {
-	file, err := os.Open(f.Path)
+	file, err := wholefile.OpenStored(f.Path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &Damage{Number: number, Reason: "the segment's file is gone"}
 	}

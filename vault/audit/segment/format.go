@@ -3,9 +3,9 @@ package segment
 import (
 	"errors"
 	"io"
-	"os"
 
 	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // versionRoom is how many bytes longer than ours the magic of another version can be.
@@ -13,7 +13,7 @@ const versionRoom = 8
 
 // CheckFormat compares the version in a file's header with that in magic, and reads nothing else. A higher one is release.ErrNewer.
 func CheckFormat(path, magic string) (older bool, err error) {
-	file, err := os.Open(path)
+	file, err := wholefile.OpenStored(path)
 	if err != nil {
 		return false, err
 	}

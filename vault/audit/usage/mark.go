@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // markFile says beside the segments since when uses stay out of the log that no record in it counts. It is needed when there is no space for a record, so it takes
@@ -19,7 +20,7 @@ const (
 
 // readMark returns the zero time also for what is no time: a crash while the file was made.
 func readMark(dir string) (time.Time, error) {
-	b, err := os.ReadFile(filepath.Join(dir, markFile))
+	b, err := wholefile.ReadStored(filepath.Join(dir, markFile))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return time.Time{}, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 var (
@@ -43,15 +44,15 @@ type File struct {
 // Open verifies a backup with nothing but the file; it reads all of it. Who trusts the custodians in its manifest must know their first roster: see Manifest.Rosters.
 // ErrBackup. The caller closes the file.
 func Open(path string) (*File, error) {
-	file, err := os.Open(path)
+	file, err := wholefile.OpenStored(path)
+	if errors.Is(err, wholefile.ErrSpecial) {
+		return nil, fmt.Errorf("%s: %w: it is a pipe or a device, and a backup is read more than once: save it to a file", path, ErrBackup)
+	}
 	if err != nil {
 		return nil, err
 	}
 	f := &File{file: file}
 	info, err := file.Stat()
-	if err == nil && info.Mode()&os.ModeNamedPipe != 0 {
-		err = errors.New("it is a pipe, and a backup is read more than once: save it to a file")
-	}
 	if err == nil && info.IsDir() {
 		err = fmt.Errorf("%w: it is a directory; to find the backup in it that reaches furthest: conclave backup verify DIR", ErrBackup)
 	}
