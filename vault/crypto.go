@@ -296,7 +296,7 @@ func (cr *Crypto) VerifyMAC(ctx context.Context, c policy.Principal, name fsm.Ke
 		return Output{}, false, err
 	}
 	req := guard.Request{Caller: c, Op: fsm.OpVerifyMAC, Name: name, Version: n, Reason: reason, Input: &guard.Input{}, Trial: true}
-	return cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
+	return cr.eachVersion(ctx, req, len(data), func(req guard.Request) (guard.Selected, error) {
 		return cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, _ guard.Selected) error { return k.VerifyMAC(ctx, data, mac) })
 	})
 }
@@ -308,7 +308,8 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 	}
 	var alg hsm.Algorithm
 	tried := map[fsm.Version][]byte{} // public halves under which it does not verify
-	out, ok, err := cr.eachVersion(ctx, guard.Request{Caller: c, Op: fsm.OpVerify, Name: name, Version: n}, func(req guard.Request) (guard.Selected, error) {
+	req := guard.Request{Caller: c, Op: fsm.OpVerify, Name: name, Version: n}
+	out, ok, err := cr.eachVersion(ctx, req, len(in.Message), func(req guard.Request) (guard.Selected, error) {
 		s, err := cr.inspectPublic(ctx, req)
 		if err != nil {
 			return s, err
@@ -324,7 +325,7 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		return s, err
 	})
 	if err == nil && !ok {
-		if scheme := otherScheme(alg, in, tried, signature); scheme != "" {
+		if scheme := otherScheme(ctx, alg, in, tried, signature); scheme != "" {
 			out.Warning = fmt.Sprintf("it is a valid signature by another scheme; verify it with --scheme %s", scheme)
 		}
 	}
@@ -333,12 +334,15 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 
 // otherScheme is the one by which a signature verifies that does not by in's; "" if there is none. Other programs have other defaults, and their users
 // may not know which.
-func otherScheme(alg hsm.Algorithm, in hsm.SignInput, publics map[fsm.Version][]byte, signature []byte) hsm.Scheme {
+func otherScheme(ctx context.Context, alg hsm.Algorithm, in hsm.SignInput, publics map[fsm.Version][]byte, signature []byte) hsm.Scheme {
 	for _, scheme := range alg.Schemes() {
 		other := hsm.SignInput{Scheme: scheme, Prehashed: true, Digest: in.Hash(scheme)} // hashed once, not for each version
 		for _, public := range publics {
 			if hsm.Verify(alg, other, public, signature) == nil {
 				return scheme
+			}
+			if len(publics) > 1 && policy.PayForTrial(ctx, policy.Trial{Op: fsm.OpVerify, Algorithm: string(alg)}) != nil {
+				return "" // the answer is complete without this hint
 			}
 		}
 	}
@@ -356,8 +360,8 @@ func (cr *Crypto) inspectPublic(ctx context.Context, req guard.Request) (guard.S
 }
 
 // eachVersion tries the asked version, or all of them from the newest. "Does not verify" is a negative answer too: it is
-// given after catching up, because a version made a moment ago may not be here yet.
-func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify verifier) (out Output, ok bool, err error) {
+// given after catching up, because a version made a moment ago may not be here yet. Size is the number of bytes that each trial hashes.
+func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, size int, verify verifier) (out Output, ok bool, err error) {
 	defer func() {
 		if ok { // the versions that were skipped are not the one that the caller meant
 			policy.ForgetKey(ctx)
@@ -368,22 +372,25 @@ func (cr *Crypto) eachVersion(ctx context.Context, req guard.Request, verify ver
 			policy.NoteKey(ctx, out.Key, out.Version)
 		}
 	}()
-	out, ok, err = cr.searchVersions(ctx, req, verify)
+	out, ok, err = cr.searchVersions(ctx, req, size, verify)
 	if ok || err != nil {
 		return out, ok, err
 	}
 	if err := cr.plane.CatchUp(ctx); err != nil {
 		return Output{}, false, fmt.Errorf("%w: %w", guard.ErrUnavailable, err)
 	}
-	return cr.tryVersions(req, verify)
+	return cr.tryVersions(ctx, req, size, verify)
 }
 
 type verifier func(guard.Request) (guard.Selected, error)
 
+// errTriedBefore is a verifier's answer for a version that has already failed in this call. It costs nothing.
+var errTriedBefore = fmt.Errorf("%w", hsm.ErrVerify)
+
 // searchVersions is tryVersions. If trials find no version, it records and charges that answer once, under the newest that was tried.
-func (cr *Crypto) searchVersions(ctx context.Context, req guard.Request, verify verifier) (Output, bool, error) {
+func (cr *Crypto) searchVersions(ctx context.Context, req guard.Request, size int, verify verifier) (Output, bool, error) {
 	var missed guard.Request
-	out, ok, err := cr.tryVersions(req, func(req guard.Request) (guard.Selected, error) {
+	out, ok, err := cr.tryVersions(ctx, req, size, func(req guard.Request) (guard.Selected, error) {
 		s, err := verify(req)
 		if !missed.Trial && errors.Is(err, hsm.ErrVerify) {
 			missed = req
@@ -402,9 +409,11 @@ func (cr *Crypto) searchVersions(ctx context.Context, req guard.Request, verify 
 }
 
 // tryVersions: a version whose state forbids it counts only if no other verifies. That one was not tried is said, because it may be the one.
-func (cr *Crypto) tryVersions(req guard.Request, verify verifier) (Output, bool, error) {
+// The caller pays between the trials, so a search that exceeds their share of the node waits or stops before it does the work.
+func (cr *Crypto) tryVersions(ctx context.Context, req guard.Request, size int, verify verifier) (Output, bool, error) {
 	var forbidden, mismatch error
-	for _, n := range cr.candidates(req) {
+	candidates := cr.candidates(req)
+	for i, n := range candidates {
 		req.Version = n
 		s, err := verify(req)
 		switch {
@@ -416,6 +425,16 @@ func (cr *Crypto) tryVersions(req guard.Request, verify verifier) (Output, bool,
 		case guard.Forbids(err):
 			forbidden = err
 		default:
+			return Output{}, false, err
+		}
+		if i == len(candidates)-1 || errors.Is(err, errTriedBefore) {
+			continue
+		}
+		trial := policy.Trial{Op: req.Op}
+		if k := cr.plane.State().KeyRecord(req.Name); k != nil && errors.Is(err, hsm.ErrVerify) {
+			trial.Algorithm, trial.Bytes = k.Algorithm, size
+		}
+		if err := policy.PayForTrial(ctx, trial); err != nil {
 			return Output{}, false, err
 		}
 	}

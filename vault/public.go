@@ -66,9 +66,9 @@ func (cr *Crypto) decryptPrivate(ctx context.Context, c policy.Principal, name f
 	failed := map[fsm.Version]bool{} // eachVersion comes again after catching up, for what is new then
 	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name, Version: in.Version, Reason: in.Reason, Bytes: uint64(len(in.Bytes)), Input: in.input()}
 	req.Trial = true
-	out, ok, err := cr.eachVersion(ctx, req, func(req guard.Request) (guard.Selected, error) {
+	out, ok, err := cr.eachVersion(ctx, req, 0, func(req guard.Request) (guard.Selected, error) {
 		if failed[req.Version] {
-			return guard.Selected{}, hsm.ErrVerify
+			return guard.Selected{}, errTriedBefore
 		}
 		var opened []byte
 		s, err := cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {

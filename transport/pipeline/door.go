@@ -43,7 +43,8 @@ type door struct {
 	misuse      *misuse.Monitor
 	calls       *calendar.Calls
 	state       func() *fsm.State // this node's
-	refused     atomic.Uint64     // see Pipeline.Refused
+	rates       *rates
+	refused     atomic.Uint64 // see Pipeline.Refused
 }
 
 // What a call may carry beside its message: gRPC calls it metadata, HTTP headers. The SDK has the same constants; the proto file documents them.
@@ -73,6 +74,7 @@ type request struct {
 type call struct {
 	context.Context
 	visitor *visitor
+	rates   *rates // nil: the call that carries this one pays for its searches
 	use     usage.Call
 	refused atomic.Bool // see usage.Call
 	asked   policy.Asked
@@ -99,6 +101,8 @@ func (c *call) Value(key any) any {
 		return c.batch
 	case key == guard.ExitKey && c.visitor.exit != nil:
 		return c
+	case key == (policy.PayerKey{}) && c.rates != nil:
+		return c
 	}
 	return c.Context.Value(key)
 }
@@ -118,7 +122,7 @@ func Caller(ctx context.Context) (policy.Principal, error) {
 func (d *door) answer(ctx context.Context, r request, do func(context.Context) error) (err error) {
 	ctx, seen := d.observer.begin(ctx, &r)
 	defer func() { d.observer.end(seen, &r, err) }()
-	c := &call{Context: ctx, visitor: r.visitor}
+	c := &call{Context: ctx, visitor: r.visitor, rates: d.rates}
 	seen.asked = &c.asked
 	defer func() {
 		if p := recover(); p != nil {

@@ -227,3 +227,27 @@ func TestFewDearCallsAtATime(t *testing.T) {
 		}
 	})
 }
+
+// TestASearchTakesFromTheShare: 1,000 decryptions with RSA-4096 are four seconds of a core, also for an item of a batch.
+func TestASearchTakesFromTheShare(t *testing.T) {
+	for _, batched := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &door{rates: newRates("n1", 1, nil, everybody), observer: counting(), known: everybody}
+			from := &visitor{who: policy.Principal{ID: fsm.ActorOf("c", fsm.RoleUser, "bob")}}
+			begun := time.Now()
+			err := d.answer(t.Context(), request{visitor: from}, func(ctx context.Context) (err error) {
+				if batched {
+					ctx = &call{Context: ctx, visitor: from}
+				}
+				for i := 0; i < 1000 && err == nil; i++ {
+					err = policy.PayForTrial(ctx, policy.Trial{Op: fsm.OpDecrypt, Algorithm: "rsa-4096-oaep"})
+				}
+				return err
+			})
+			// The pool and the share each begin with one second.
+			if waited := time.Since(begun); err != nil || waited < 1900*time.Millisecond || waited > 4*time.Second {
+				t.Errorf("batched %t: the search waited for %s: %v", batched, waited, err)
+			}
+		})
+	}
+}

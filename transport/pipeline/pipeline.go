@@ -96,6 +96,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 	known := func(p policy.Principal) error { return callers.Identify(control.State(), p) }
 	s.inFlight = newInFlight(cfg.Node, s.refusals, known)
 	s.rates = newRates(cfg.Node, cmp.Or(cfg.Capacity, DefaultCapacity*float64(runtime.GOMAXPROCS(0))), control.State, known)
+	s.door.rates = s.rates
 	s.memory = newMemory(cfg.Node, cmp.Or(cfg.Memory, defaultMemory), control.Known)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.within = inside{s, make(map[string]insideMethod)}

@@ -166,6 +166,29 @@ func useCost(s *fsm.State, p policy.Principal, name string) time.Duration {
 	return 0
 }
 
+// trialCost estimates one step of a search. The caller may use the key, so the wait tells them nothing new.
+func trialCost(t policy.Trial) time.Duration {
+	cost := streamedCost + time.Duration(t.Bytes)*byteCost
+	if t.Op == fsm.OpVerify && t.Algorithm != "" {
+		cost += callCost
+		if strings.HasPrefix(t.Algorithm, "rsa-") { // algorithmCosts has the cost of the private key, and the public one is cheap
+			return cost
+		}
+	}
+	for _, a := range algorithmCosts {
+		if strings.Contains(t.Algorithm, a.name) {
+			return cost + a.use
+		}
+	}
+	return cost
+}
+
+// PayForTrial implements policy.Payer. It takes no slot in the caller's lane, because the call may already hold one.
+func (c *call) PayForTrial(ctx context.Context, t policy.Trial) error {
+	p, _ := Caller(c) // all unauthenticated clients have one share
+	return c.rates.pay(ctx, clientOf(c.rates.known, p).name, trialCost(t))
+}
+
 // sees reports whether a key's cost may be charged: else the wait would tell that the key exists.
 func sees(s *fsm.State, p policy.Principal, key *fsm.Key) bool {
 	return policy.Authorize(s, p, fsm.ReadKey, fsm.Resource{Key: key}) == nil

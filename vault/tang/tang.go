@@ -103,10 +103,13 @@ func (ks *Keys) SetNetworks(ctx context.Context, c policy.Principal, id fsm.Requ
 }
 
 // tangVersion finds the version of a key that has a thumbprint.
-func tangVersion(k *fsm.Key, thumbprint string) (fsm.Version, error) {
+func tangVersion(ctx context.Context, k *fsm.Key, thumbprint string) (fsm.Version, error) {
 	for _, v := range slices.Backward(k.Versions) {
 		if public, err := tangkey.ParsePublicKey(v.PublicKey); err == nil && public.HasThumbprint(thumbprint) {
 			return v.Version, nil
+		}
+		if err := policy.PayForTrial(ctx, policy.Trial{}); err != nil {
+			return 0, err
 		}
 	}
 	return 0, fmt.Errorf("%w: key %s has no version with this thumbprint", guard.ErrNotFound, k.Name)
@@ -133,7 +136,7 @@ func (ks *Keys) Recover(ctx context.Context, from netip.Addr, name fsm.KeyName, 
 		if err != nil {
 			return err
 		}
-		if version, err = tangVersion(k, thumbprint); err != nil {
+		if version, err = tangVersion(ctx, k, thumbprint); err != nil {
 			return err
 		}
 		return unattended(s, k)
@@ -180,7 +183,7 @@ func (ks *Keys) Advertise(ctx context.Context, from netip.Addr, name fsm.KeyName
 			return err
 		}
 		if thumbprint != "" {
-			if asked, err = tangVersion(signer, thumbprint); err != nil {
+			if asked, err = tangVersion(ctx, signer, thumbprint); err != nil {
 				return err
 			}
 		}
