@@ -208,9 +208,11 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 			return fmt.Sprintf("%.8s by %s, for %.60q", c.GetId(), fsm.Actor(c.GetStartedBy()).Name(), CeremonyOf(c).Motive)
 		})
 		return nil, fmt.Errorf("%w: several are open (%s). Ask the other custodians which one is meant, and add: --ceremony ID", ErrCeremony, strings.Join(began, "; "))
-	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing):
+	case ended != nil && recent && ended.GetId() == string(f.before.current().Dealing) && !f.rotatesAgain():
 		if f.change.Reason != "" {
 			f.say.sayf("this was already done at %s; to start another ceremony, give a different reason", Stamp(ended.GetEndedAt()))
+		} else if f.retired() {
+			f.say.sayf("no ceremony is open, so nothing is rotated now; the last one ended at %s", Stamp(ended.GetEndedAt()))
 		}
 		return ended, nil
 	case f.change.Reason != "" && f.o.Ceremony == "":
@@ -222,6 +224,19 @@ func (f *changeFlow) choose(ctx context.Context, holders []*Holder) (*vaultpb.Ce
 	}
 	return nil, fmt.Errorf("%w: none is open. A custodian can start one with: %s", ErrCeremony,
 		suggest.Command("conclave ceremony %s --reason TEXT --identity FILE", f.change.purpose()))
+}
+
+// retired reports whether this is a rotation, and the last one has nothing left that a custodian could resume.
+func (f *changeFlow) retired() bool {
+	step := fsm.Step(f.before.master.GetRotation().GetStep())
+	return f.change.NewMaster && (step == fsm.StepErase || step == fsm.StepDone)
+}
+
+// rotatesAgain reports whether a command that repeats the last rotation's reason asks for another master key. It does not if it adds or
+// removes custodians in a way that fits only the roster before that rotation, or if it names that ceremony.
+func (f *changeFlow) rotatesAgain() bool {
+	_, _, err := f.change.of(f.before.current())
+	return f.retired() && f.change.Reason != "" && f.o.Ceremony == "" && err == nil
 }
 
 // likeliest narrows open ceremonies to those that a holder has agreed to already, and else to those that have the card of a newcomer among them.

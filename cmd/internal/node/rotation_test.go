@@ -536,3 +536,31 @@ func TestTheShareOfAnAbortedChangeIsDroppedByName(t *testing.T) {
 		}
 	})
 }
+
+// TestTheSameReasonRotatesAgainAfterRetirement: until then, the same command resumes the rotation that it began.
+func TestTheSameReasonRotatesAgainAfterRetirement(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.withPeers(3)
+		holders := w.holders()
+		rotatesTo := func(want uint32) {
+			t.Helper()
+			w.must(w.changes(custodian.Change{NewMaster: true, Reason: "routine"}, holders...))
+			if got := w.leader().replica.State().Cluster().MasterGeneration; got != want {
+				t.Fatalf("the master key has generation %d, want %d", got, want)
+			}
+			w.reaches(fsm.StepBackup, time.Minute)
+		}
+		rotatesTo(2)
+		rotatesTo(2)
+		w.must(w.retire())
+		rotatesTo(3) // the nodes may still be erasing
+		rotatesTo(3)
+		w.must(w.retire())
+		w.reaches(fsm.StepDone, 30*time.Minute)
+		rotatesTo(4)
+	})
+}
