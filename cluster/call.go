@@ -81,6 +81,9 @@ func rpcError(ctx context.Context, err error) error {
 	}
 	switch status.Code(err) {
 	case codes.PermissionDenied:
+		if saysRemoved(status.Convert(err)) {
+			return ErrRemoved
+		}
 		return fmt.Errorf("%w: %s", ErrNotMember, status.Convert(err).Message())
 	case codes.ResourceExhausted:
 		return fmt.Errorf("%w: %s", ErrTooLarge, status.Convert(err).Message())

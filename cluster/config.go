@@ -136,6 +136,8 @@ type Config struct {
 	History History
 	// Members are the nodes that the visible state wants in the cluster; empty before it is initialised.
 	Members func() []Member
+	// Removed reports whether the visible state has recorded a machine's removal; machine is as for Succession. Nil: it has recorded none.
+	Removed func(machine func(key []byte) bool) bool
 
 	// Succession returns the proof that the cluster went on without a machine. It is shown to that machine when it calls and is no member any more. machine reports whether a key
 	// (SubjectPublicKeyInfo) is the caller's. Succeeded checks such a proof when a member shows one to this node; if it returns an error, this node stops speaking with anybody.

@@ -49,6 +49,9 @@ var (
 	ErrReplaced = fmt.Errorf("%w with the key that was expected", ErrPeer)
 	// ErrNotMember reports a peer whose certificate is good but which is not, or no longer, a member.
 	ErrNotMember = errors.New("cluster: peer is not a member")
+	// ErrRemoved is ErrNotMember from a peer that has recorded the removal of the caller's key. ErrNotMember alone proves no removal:
+	// the peer may have missed the caller's admission, or run release 0.6 or older, which does not tell the two apart.
+	ErrRemoved = fmt.Errorf("%w any more", ErrNotMember)
 	// ErrClassical reports a peer that lacks a hybrid key exchange while Config.HybridOnly requires one.
 	ErrClassical = errors.New("cluster: feature level 3 requires a hybrid post-quantum TLS key exchange, such as X25519MLKEM768")
 )

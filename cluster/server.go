@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -77,7 +79,24 @@ func (n *Node) serves(ctx context.Context, method string) (NodeID, error) {
 	if p, ok := peer.FromContext(ctx); ok && method != methodVouch && method != methodProbe && method != methodTrial {
 		n.port.refusals.Refused(p.Addr, method, err)
 	}
-	return "", status.Error(codes.PermissionDenied, err.Error())
+	refusal := status.New(codes.PermissionDenied, err.Error())
+	if n.cfg.Removed != nil && n.cfg.Removed(func(key []byte) bool { return machineOf(key) == who.machine }) {
+		if marked, err := refusal.WithDetails(&errdetails.ErrorInfo{Reason: reasonRemoved}); err == nil {
+			refusal = marked
+		}
+	}
+	return "", refusal.Err()
+}
+
+// reasonRemoved marks the refusal of a machine whose removal is recorded. It is a detail of the status, which older releases ignore.
+const reasonRemoved = "REMOVED"
+
+// saysRemoved reports whether a peer's refusal has that mark.
+func saysRemoved(refusal *status.Status) bool {
+	return slices.ContainsFunc(refusal.Details(), func(detail any) bool {
+		info, is := detail.(*errdetails.ErrorInfo)
+		return is && info.GetReason() == reasonRemoved
+	})
 }
 
 // strangerAge bounds a connection of a machine that was no member when it connected: it may be one on the next.

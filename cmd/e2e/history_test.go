@@ -208,6 +208,7 @@ func TestARollbackIsUndoneByARecovery(t *testing.T) {
 	c := rolledBack(t)
 	intact := c.nodes[2]
 	g := c.guided(t, manualtest.Open(t, "recovery.md#quorum-lost"), "/etc/conclave/node.yaml", intact.config())
+	c.comparison(t, g.book, intact) // not run: the other runbook has chosen the node
 	g.line("sudo systemctl stop")
 	g.command = g.by("operator", g.line("conclave recover"))
 	c.admin.refuses(t, 1, "stop all other servers", g.command...)

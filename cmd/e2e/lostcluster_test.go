@@ -59,6 +59,19 @@ func (c *ownCluster) appoint(t *testing.T) {
 	}
 }
 
+// comparison takes the runbook's commands that show how a survivor's log ends. Call the result once the survivor has stopped.
+func (c *ownCluster) comparison(t *testing.T, book *manualtest.Page, n *member) func() {
+	t.Helper()
+	key, list := book.Args("log-key", "/etc/conclave/node.yaml", n.config()), book.Args("log list", "/var/lib/conclave", n.data())
+	return func() {
+		t.Helper()
+		c.admin.ok(t, key...)
+		if out := c.admin.ok(t, list...).out; !strings.HasPrefix(out, "INDEX") || !strings.Contains(out, "key.create") {
+			t.Errorf("the end of the log of %s lacks the latest key:\n%s", n.id, out)
+		}
+	}
+}
+
 // TestMostNodesAreLost: two nodes of three are gone. The third goes on by the word of two custodians, and two new ones join it.
 func TestMostNodesAreLost(t *testing.T) {
 	t.Parallel()
@@ -70,10 +83,12 @@ func TestMostNodesAreLost(t *testing.T) {
 	kept := c.dies(t, found)
 
 	g := c.guided(t, manualtest.Open(t, "recovery.md#quorum-lost"), "/etc/conclave/node.yaml", last.config())
+	listsLog := c.comparison(t, g.book, last)
 	g.line("sudo systemctl stop")
 	g.command = g.by("operator", g.line("conclave recover"))
 	c.admin.refuses(t, 1, "stop it first", g.command...)
 	c.stop(t, last)
+	listsLog()
 	c.admin.refuses(t, 2, "--reason and --out are needed", "recover", "--config", last.config())
 	g.begins()
 	g.rebuilds(last, "m1", "m2")

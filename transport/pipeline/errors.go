@@ -69,6 +69,7 @@ var sentinels = []struct {
 	{control.ErrBehind, kind.Unavailable},
 	{control.ErrUnavailable, kind.Unavailable},
 	{control.ErrNotMember, kind.Unavailable},
+	{control.ErrRemoved, kind.Unavailable},
 	{control.ErrClock, kind.Unavailable}, // another node may lead by then
 	{control.ErrBug, kind.Internal},
 	{control.ErrNotLeader, kind.Unavailable},
@@ -102,6 +103,9 @@ func (d *door) explain(err error) error {
 			nodes = append(nodes, string(node))
 		}
 		meta[kind.MetaPending] = strings.Join(nodes, ",")
+		if pending.Advice != "" {
+			meta[kind.MetaTry] = pending.Advice
+		}
 		for _, g := range pending.Graces {
 			meta[kind.MetaUntil] = max(meta[kind.MetaUntil], g.Until.Time().UTC().Format(time.RFC3339))
 			meta[kind.MetaTry] = "bring that node back, or wait: the restriction completes automatically, and conclave status shows it until then"

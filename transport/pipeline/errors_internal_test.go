@@ -67,6 +67,7 @@ var outcomes = map[string]struct {
 	"control.ErrImportKeys":     {control.ErrImportKeys, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrBug":            {control.ErrBug, outcome{kind.Internal, codes.Internal, 1}},
 	"control.ErrNotEnrolled":    {control.ErrNotEnrolled, outcome{kind.Sealed, codes.FailedPrecondition, 7}},
+	"control.ErrRemoved":        {control.ErrRemoved, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrNotMember":      {control.ErrNotMember, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrToken":          {control.ErrToken, outcome{kind.Denied, codes.PermissionDenied, 4}},
 

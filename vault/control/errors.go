@@ -41,6 +41,8 @@ var (
 	ErrNotEnrolled = errors.New("the node that was called may not act for clients")
 	// ErrNotMember: another node says that this one is no member. It comes with ErrUnavailable.
 	ErrNotMember = errors.New("this node is not a member there")
+	// ErrRemoved: another node has recorded this one's removal. It comes with ErrUnavailable, in place of ErrNotMember.
+	ErrRemoved = errors.New("this node's removal is recorded there")
 	// ErrBug: a command panicked in its preview, and was not proposed.
 	ErrBug = errors.New("this build of Conclave has a bug")
 	// ErrToken: a join token is not accepted.

@@ -53,6 +53,8 @@ type PendingError struct {
 	Within  time.Duration `cbor:",omitempty"` // how long they may at the most; 0: not known
 	// Graces are the nodes that have not heard of it, and may decrypt against it without a quorum. That can take a day, so it is of no use to ask again at once.
 	Graces []Grace `cbor:",omitempty"`
+	// Advice is what the caller must do meanwhile, if anything. The node that answers the client adds it.
+	Advice string `cbor:"-"`
 }
 
 // Grace is a node that may decrypt against a restriction, and until when at the latest.

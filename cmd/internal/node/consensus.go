@@ -38,6 +38,8 @@ func translate(err error) error {
 		return fmt.Errorf("%w: %w", control.ErrNotLeader, err)
 	case errors.Is(err, cluster.ErrOutcomeUnknown):
 		return fmt.Errorf("%w: %w", control.ErrOutcomeUnknown, err)
+	case errors.Is(err, cluster.ErrRemoved):
+		return fmt.Errorf("%w: %w: %w", control.ErrUnavailable, control.ErrRemoved, err)
 	case errors.Is(err, cluster.ErrNotMember):
 		return fmt.Errorf("%w: %w: %w", control.ErrUnavailable, control.ErrNotMember, err)
 	case errors.As(err, &silent) && !errors.Is(err, cluster.ErrNoLeader):

@@ -248,6 +248,9 @@ func (n *node) clusterConfig() (cluster.Config, error) {
 	cfg.IntroducedAt = n.membership.Index
 	cfg.Timers, cfg.LeaseLength, cfg.ChangeLease = n.cfg.Timers(), n.leaseLength, n.changeLease
 	cfg.HybridOnly = n.hybridOnly()
+	cfg.Removed = func(machine func([]byte) bool) bool {
+		return slices.ContainsFunc(n.replica.State().Cluster().Former, func(f fsm.FormerNode) bool { return machine(f.Key) })
+	}
 	cfg.DeviceLosses = func() uint64 { return n.vault.Seal.Losses() }
 	return cfg, nil
 }

@@ -132,6 +132,9 @@ type Reply struct {
 	Err error
 }
 
+// Disowns reports whether the member runs, and does not count the asking node as a member.
+func (r Reply) Disowns() bool { return errors.Is(r.Err, cluster.ErrNotMember) }
+
 // askTime bounds the wait for a machine that is off.
 const askTime = 5 * time.Second
 
@@ -189,11 +192,15 @@ func (s *Survivor) Judge(words []Reply) error {
 	if slices.Contains(all, cluster.NodeID(s.Self)) {
 		voters = append(voters, "this node")
 	}
+	var unaware []string
 	for _, w := range words {
 		switch {
-		case errors.Is(w.Err, cluster.ErrNotMember):
-			return fmt.Errorf("%w: node %s reports that this node is no longer a member, so the others continued without it: %s",
+		case errors.Is(w.Err, cluster.ErrRemoved) && !members.Rejoined(s.State(), s.Self):
+			return fmt.Errorf("%w: node %s has recorded this node's removal, so the others continued without it: %s",
 				ErrLives, w.Node, rejoin.Advice)
+		case errors.Is(w.Err, cluster.ErrNotMember):
+			unaware = append(unaware, string(w.Node)) // refused last, because another peer's answer may be conclusive
+			continue
 		case off(w.Err):
 			continue
 		case w.Err != nil:
@@ -215,7 +222,19 @@ func (s *Survivor) Judge(words []Reply) error {
 	if newest.Node != s.Self {
 		return fmt.Errorf("node %s has entries that this node lacks (up to %d, and here %d): recover on that machine", newest.Node, newest.Last.Index, s.remains.Last().Index)
 	}
+	if len(unaware) > 0 {
+		return unknownTo(strings.Join(unaware, ", "))
+	}
 	return nil
+}
+
+// unknownTo refuses a recovery while running peers do not know this node. They missed its admission, or it missed its own removal. Only
+// their logs tell which, and a peer tells an unknown node nothing about its log.
+func unknownTo(peers string) error {
+	return fmt.Errorf("this node is unknown to %[1]s, which may be behind, or may have seen it leave. On each machine, find the last "+
+		"event's index with conclave log list --data-dir (conclave help quorum-lost). If it is highest here, stop the server on %[1]s, "+
+		"and try again. Otherwise do not recover here: run conclave status on the machine with the highest index, and recover there "+
+		"only if the cluster is lost", peers)
 }
 
 // longest is how long another node can go on using keys after it has lost the others. Neither this node's settings nor its state bound the

@@ -237,7 +237,7 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 	}
 	maySeeDetails := policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) == nil
 	q.CheckHosts = q.CheckHosts && maySeeDetails && c.ID.Role() == fsm.RoleAdministrator
-	var disowned bool
+	var disowned disowning
 	st.Nodes, disowned = k.askFor(ctx, s, q)
 	for _, n := range st.Nodes {
 		if lease := n.Network.Lease; lease != 0 {
@@ -254,7 +254,10 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 	if !maySeeDetails {
 		hideDetails(st.Nodes)
 	}
-	if err := k.removed(s, disowned && leader == ""); err != nil {
+	if leader != "" {
+		disowned = disowning{} // the leader counts this node as a member
+	}
+	if err := k.outside(s, disowned); err != nil {
 		return Status{}, err
 	}
 	if leader == "" {
@@ -316,7 +319,7 @@ func (k *Keeper) Leaderless(ctx context.Context) string {
 	}
 	s := k.plane.State()
 	nodes, disowned := k.ask(ctx, s)
-	if err := k.removed(s, disowned); err != nil {
+	if err := k.outside(s, disowned); err != nil {
 		return err.Error()
 	}
 	return k.whyLeaderless(nodes)
@@ -328,16 +331,6 @@ func (k *Keeper) whyLeaderless(nodes []NodeStatus) string {
 		return "this node follows no leader, and its committed history differs from that of other nodes: conclave help history-differs"
 	}
 	return leaderless(k.plane.Proposer.Voters(), nodes)
-}
-
-// removed is the error of a node that was removed, perhaps while it was away: it hears nothing of the cluster, which may be well. nil: it is a member, as far
-// as it can know.
-func (k *Keeper) removed(s *fsm.State, disowned bool) error {
-	own, _ := s.Node(k.plane.Node)
-	if own.RemovedAt == 0 && !disowned {
-		return nil
-	}
-	return fmt.Errorf("%w: node %s was removed from the cluster; call another node", control.ErrNotEnrolled, k.plane.Node)
 }
 
 // leaderOf is the node that says of itself that it leads; of two the one of the newer term, which the other has not heard of.
@@ -406,23 +399,24 @@ func dependence(nodes []NodeStatus) (needed []string, unsealed string) {
 // unreachable is the role of a node that does not answer.
 const unreachable = "unreachable"
 
-// ask asks every member how it is. disowned: some say that this node is no member, and no other one answers it as a member.
-func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disowned bool) {
+// ask asks every member how it is. disowned is empty if any other member answers this node as a member.
+func (k *Keeper) ask(ctx context.Context, s *fsm.State) (all []NodeStatus, disowned disowning) {
 	return k.askFor(ctx, s, StatusQuery{SkipDigests: true})
 }
 
-func (k *Keeper) askFor(ctx context.Context, s *fsm.State, q StatusQuery) (all []NodeStatus, disowned bool) {
+func (k *Keeper) askFor(ctx context.Context, s *fsm.State, q StatusQuery) (all []NodeStatus, disowned disowning) {
 	roster, _ := s.Roster()
 	voters := k.plane.Proposer.Voters()
-	var known, stranger atomic.Bool
+	var known atomic.Bool
+	var mu sync.Mutex // guards disowned
 	all = control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) NodeStatus {
 		answer, err := control.Ask[NodeStatus](ctx, k.plane, n.ID, kindStatus, q)
 		switch {
 		case err != nil:
 			answer = NodeStatus{Role: unreachable, Sealed: true, Error: k.silence(n.ID, err)}
-			if errors.Is(err, control.ErrNotMember) {
-				stranger.Store(true)
-			}
+			mu.Lock()
+			disowned.note(n.ID, err)
+			mu.Unlock()
 		case n.ID != k.plane.Node:
 			known.Store(true)
 		}
@@ -451,7 +445,10 @@ func (k *Keeper) askFor(ctx context.Context, s *fsm.State, q StatusQuery) (all [
 			}
 		}
 	}
-	return all, stranger.Load() && !known.Load()
+	if known.Load() {
+		return all, disowning{}
+	}
+	return all, disowned
 }
 
 // standing is what was ordered of a node, or, of one that is to use keys, why it does not.

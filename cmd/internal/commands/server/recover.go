@@ -38,6 +38,7 @@ Without --guide, it does one step and lists the next ones:
   conclave server --config n1.yaml
 
 The command first contacts the other nodes. It refuses if they are running, could still elect a leader, or have later entries.
+It cannot ask nodes that joined while this one was down, so compare all survivors' logs first: see conclave help quorum-lost.
 
 Changes that never reached this node are lost, and may include revocations. Keys are therefore held until an administrator releases
 them (conclave key release), and the custodians must appoint that administrator (conclave ceremony appoint). Use --complete only if

@@ -24,7 +24,9 @@ func To(w io.Writer) recovery.Progress {
 	return func(event recovery.Event) {
 		switch e := event.(type) {
 		case recovery.Reply:
-			if e.Err != nil {
+			if e.Disowns() {
+				say(w, "node %s answers, but does not know this node as a member", e.Node)
+			} else if e.Err != nil {
 				say(w, "node %s does not answer: %v", e.Node, e.Err)
 			} else {
 				say(w, "node %s answers: it follows %q, votes: %t, and has entries up to %d", e.Node, e.Leader, e.Votes, e.Last.Index)
