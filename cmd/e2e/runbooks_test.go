@@ -28,6 +28,27 @@ func TestRunbooks(t *testing.T) {
 	c.healthy(t)
 }
 
+// TestAMachineIsReplacedWhileAnotherIsDown: the runbook refuses to remove a healthy node, and works for the dead one.
+func TestAMachineIsReplacedWhileAnotherIsDown(t *testing.T) {
+	t.Parallel()
+	c := own(t, "ceremony")
+	c.admin.ok(t, "key", "create", "kept", "--algorithm", "ed25519")
+	healthy, dead := c.nodes[1], c.nodes[2]
+	c.lose(t, dead)
+	for _, remove := range [][]string{
+		manualtest.Says(t, "repair.md#machine-replaced", "node remove", "n3", healthy.id),
+		manualtest.Says(t, "repair.md#datacenter-lost", "node remove", "n1", healthy.id),
+		manualtest.Says(t, "devices.md#pins", "node remove", "n3", healthy.id),
+	} {
+		c.admin.refuses(t, 1, "keep "+healthy.id+" running until "+dead.id+" is back", remove...)
+	}
+	c.admin.at(healthy.api).ok(t, "sign", "kept", "--in", file(t, []byte("it still serves")))
+
+	b := manualtest.Open(t, "repair.md#machine-replaced")
+	c.admin.ok(t, b.Args("node remove", "n3", dead.id)...)
+	c.joinsAnew(t, dead, b)
+}
+
 func (c *ownCluster) signsEverywhere(t *testing.T) {
 	t.Helper()
 	c.serving(t, 30*time.Second)

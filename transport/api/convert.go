@@ -69,6 +69,8 @@ var nodeActions = map[vaultpb.NodeAction]members.NodeAction{
 	vaultpb.NodeAction_NODE_ACTION_DRAIN:   members.NodeDrain,
 	vaultpb.NodeAction_NODE_ACTION_UNDRAIN: members.NodeUndrain,
 	vaultpb.NodeAction_NODE_ACTION_REMOVE:  members.NodeRemove,
+
+	vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE: members.NodeRemoveIfSafe,
 }
 
 func eventToPB(e fsm.Event) *vaultpb.Event {

@@ -455,6 +455,7 @@ func TestNodeActionsFromPB(t *testing.T) {
 	want := map[vaultpb.NodeAction]members.NodeAction{
 		vaultpb.NodeAction_NODE_ACTION_UNSPECIFIED: "", vaultpb.NodeAction_NODE_ACTION_DRAIN: members.NodeDrain,
 		vaultpb.NodeAction_NODE_ACTION_UNDRAIN: members.NodeUndrain, vaultpb.NodeAction_NODE_ACTION_REMOVE: members.NodeRemove,
+		vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE: members.NodeRemoveIfSafe,
 	}
 	for number := range vaultpb.NodeAction_name {
 		action := vaultpb.NodeAction(number)

@@ -2,6 +2,7 @@ package members
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,6 +23,9 @@ const (
 	NodeDrain   NodeAction = "drain"   // it uses no key any more; it replicates and votes as before
 	NodeUndrain NodeAction = "undrain" // it uses keys again
 	NodeRemove  NodeAction = "remove"  // it is drained and leaves the cluster
+	// NodeRemoveIfSafe is NodeRemove, unless the quorum would depend on the node that leaves. It is an action, and not an option of
+	// NodeRemove, because an older node rejects an unknown action but ignores an unknown field.
+	NodeRemoveIfSafe NodeAction = "remove-if-safe"
 )
 
 // NodeChange is what a caller orders about a node.
@@ -64,6 +68,13 @@ func (k *Keeper) ChangeNode(ctx context.Context, c policy.Principal, id fsm.Requ
 	if err := k.plane.Authorize(ctx, c, fsm.ActionOf(fsm.DrainNode{}), fsm.Resource{}); err != nil {
 		return 0, err
 	}
+	ifSafe := ch.Action == NodeRemoveIfSafe
+	if ifSafe && ch.Stolen {
+		return 0, fmt.Errorf("%w: the removal of a stolen node must not wait for other nodes; use %s", control.ErrInvalid, NodeRemove)
+	}
+	if ifSafe {
+		ch.Action = NodeRemove
+	}
 	command, err := ch.command()
 	if err != nil {
 		return 0, err
@@ -75,11 +86,56 @@ func (k *Keeper) ChangeNode(ctx context.Context, c policy.Principal, id fsm.Requ
 	if err := k.anotherServes(ctx, ch); err != nil {
 		return 0, err
 	}
+	if ifSafe {
+		if err := k.majorityStays(ctx, ch.Node); err != nil {
+			return 0, err
+		}
+	}
 	r, err := k.plane.Order(ctx, c, id, command)
+	if pending, is := errors.AsType[*control.PendingError](err); is && ch.Action == NodeRemove && !ch.Stolen {
+		// A node that is not waited for has acknowledged its removal. So it runs, and still votes.
+		if len(pending.Pending) > 0 && !slices.Contains(pending.Pending, ch.Node) {
+			pending.Advice = keepRunning(ch.Node, pending.Pending)
+		}
+	}
 	if err == nil {
 		err = k.plane.Settled(ctx, r.Barrier) // drained, or gone
 	}
 	return k.plane.Applied(), err
+}
+
+// majorityStays refuses a removal that the leader could not complete (missing, in package cluster). Until it could, the quorum would
+// depend on a node that its operator is about to switch off.
+func (k *Keeper) majorityStays(ctx context.Context, leaving fsm.NodeID) error {
+	s := k.plane.State()
+	if n, member := s.Node(leaving); !member || n.RemovedAt != 0 {
+		return nil // a repeated request gets its first answer, and the state machine refuses any other
+	}
+	nodes, _ := k.ask(ctx, s)
+	stay, away := 0, []fsm.NodeID{}
+	for _, n := range nodes {
+		if !n.Voter || n.ID == leaving {
+			continue
+		}
+		stay++
+		if n.Role == unreachable {
+			away = append(away, n.ID)
+		}
+	}
+	if len(away) == 0 || stay-len(away) > stay/2 {
+		return nil
+	}
+	return &control.Refused{Code: fsm.CodeConflict, Message: fmt.Sprintf(
+		"node %s was not removed, because only %d of the %d other voters respond, which is no majority: %s, or replace what is lost first",
+		leaving, stay-len(away), stay, keepRunning(leaving, away))}
+}
+
+func keepRunning(leaving fsm.NodeID, away []fsm.NodeID) string {
+	names := make([]string, len(away))
+	for i, id := range away {
+		names[i] = string(id)
+	}
+	return fmt.Sprintf("keep %s running until %s is back", leaving, strings.Join(names, " or "))
 }
 
 // anotherServes refuses to take out the only node that uses keys. The state knows who is drained, and not who is sealed, as a node is after its restart.

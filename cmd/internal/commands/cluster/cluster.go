@@ -253,6 +253,8 @@ var nodeOrders = []nodeOrder{
 			"permanently lost, use --without-receipts. The key's record then says that it was destroyed except on that node.\n\n" +
 			"More than half of the nodes in the custodians' roster must remain. Otherwise, the custodians must first sign a roster without " +
 			"the node (conclave ceremony roster --leave-out).\n\n" +
+			"The removal completes only when a majority of the remaining voters responds. Until then, the quorum depends on the node " +
+			"that is leaving. The command warns of that, and with --if-safe it refuses and changes nothing.\n\n" +
 			"With --stolen, the command waits for neither receipts nor a new roster, " +
 			"and reports what an attacker who has the machine may know.",
 		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,
@@ -263,13 +265,19 @@ var nodeOrders = []nodeOrder{
 
 func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 	req := &vaultpb.ChangeNodeRequest{Action: o.action}
+	var ifSafe bool
 	c := cli.NameArg(e, cli.NodeNames, o.use, o.short, func(cmd *cobra.Command, c *client.Client, name string) error {
+		req.Node, req.RequestId = name, e.Flags.RequestID
+		change := func() (*vaultpb.ChangeNodeReply, error) { return c.ChangeNode(cmd.Context(), req) }
+		if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
+			r := removal{req: req, ifSafe: ifSafe}
+			if err := r.check(cmd.Context(), e, c); err != nil {
+				return err
+			}
+			change = func() (*vaultpb.ChangeNodeReply, error) { return r.send(cmd.Context(), c) }
+		}
 		if o.ask != "" {
 			question := fmt.Sprintf(o.ask, name)
-			// If Status fails, the command's own error says more.
-			if s, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true}); err == nil {
-				question += waitsFor(s.GetNodes(), name)
-			}
 			if req.GetStolen() && !req.GetKeepTokens() {
 				question += " " + tokensEnd
 			}
@@ -277,8 +285,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 				return err
 			}
 		}
-		req.Node, req.RequestId = name, e.Flags.RequestID
-		reply, err := c.ChangeNode(cmd.Context(), req)
+		reply, err := change()
 		if req.GetStolen() && (err == nil || kind.Of(err) == kind.BarrierPending) {
 			tellTheft(cmd.Context(), e, c, name)
 			if !req.GetKeepTokens() {
@@ -305,6 +312,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 		e.AsksFirst(c)
 	}
 	if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
+		c.Flags().BoolVar(&ifSafe, "if-safe", false, "refuse unless a majority of the remaining voters responds")
 		c.Flags().BoolVar(&req.Stolen, "stolen", false, "remove the node immediately because an attacker may have the machine; needs --reason")
 		c.Flags().BoolVar(&req.KeepTokens, "keep-tokens", false,
 			"with --stolen: do not revoke API tokens, because the machine was off and the attacker cannot have read any requests")
@@ -312,24 +320,6 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 			"remove a permanently lost node even if it has not confirmed erasing destroyed keys; needs --reason")
 	}
 	return c
-}
-
-// waitsFor says of a node that is to leave if it cannot until others are back: a majority of those that stay has to agree.
-func waitsFor(nodes []*vaultpb.NodeStatus, name string) string {
-	stay, away := 0, []string{}
-	for _, n := range nodes {
-		if !n.GetVoter() || n.GetId() == name {
-			continue
-		}
-		if stay++; n.GetError() != "" {
-			away = append(away, n.GetId())
-		}
-	}
-	if len(away) == 0 || stay-len(away) > stay/2 {
-		return ""
-	}
-	return fmt.Sprintf(" It stops using keys now, but is removed only when more than half of the other nodes respond, and %s does not: "+
-		"bring that node back first, or remove it instead if it is lost.", strings.Join(away, ", "))
 }
 
 // tellLack says what a cluster may lack since a node left.

@@ -26,19 +26,19 @@ func TestWhereThePresentAuthorityIs(t *testing.T) {
 func TestARemovalSaysForWhomItWaits(t *testing.T) {
 	nodes := func(away ...string) (all []*vaultpb.NodeStatus) {
 		for _, id := range []string{"n1", "n2", "n3"} {
-			n := &vaultpb.NodeStatus{Id: id, Voter: true}
+			n := &vaultpb.NodeStatus{Id: id, Voter: true, Error: "its HSM is lost"}
 			if slices.Contains(away, id) {
-				n.Error = "no answer"
+				n.Role = "unreachable"
 			}
 			all = append(all, n)
 		}
-		return append(all, &vaultpb.NodeStatus{Id: "n4", Error: "has no vote"})
+		return append(all, &vaultpb.NodeStatus{Id: "n4", Role: "unreachable"})
 	}
 	for _, test := range []struct {
 		away []string
 		want string
-	}{{nil, ""}, {[]string{"n1"}, ""}, {[]string{"n2"}, "n2 does not"}, {[]string{"n2", "n3"}, "n2, n3 does not"}} {
-		if got := waitsFor(nodes(test.away...), "n1"); !strings.Contains(got, test.want) || test.want == "" && got != "" {
+	}{{nil, ""}, {[]string{"n1"}, ""}, {[]string{"n2"}, "n2"}, {[]string{"n2", "n3"}, "n2 n3"}} {
+		if got := strings.Join(waitsFor(nodes(test.away...), "n1"), " "); got != test.want {
 			t.Errorf("%v away: %q", test.away, got)
 		}
 	}

@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// removal is one run of node remove.
+type removal struct {
+	req    *vaultpb.ChangeNodeRequest
+	ifSafe bool
+	away   string // set by check: the voters for which the removal would wait
+}
+
+// check warns, or with --if-safe refuses, if the quorum would depend on the node that leaves. It uses only Status, so it works with nodes
+// of every release.
+func (r *removal) check(ctx context.Context, e *cli.Env, c *client.Client) error {
+	if r.ifSafe && r.req.GetStolen() {
+		return kind.New(kind.InvalidArgument, "--if-safe does not go with --stolen: remove a stolen node at once", nil)
+	}
+	s, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	if err != nil {
+		if r.ifSafe {
+			return err
+		}
+		return nil // the removal's own error says more
+	}
+	name := r.req.GetNode()
+	r.away = strings.Join(waitsFor(s.GetNodes(), name), " or ")
+	if r.away == "" {
+		return nil
+	}
+	// A repeated request must get its first answer, and not the claim that nothing was changed.
+	begun := slices.ContainsFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool {
+		return n.GetId() == name && n.GetStanding() == fsm.StandingRemoving.String()
+	})
+	switch {
+	case r.ifSafe && !begun:
+		return kind.New(kind.Conflict, fmt.Sprintf("node %s was not removed, because no majority of the other voters responds", name),
+			map[string]string{kind.MetaTry: r.advice() + ", or replace what is lost first"})
+	case r.req.GetStolen():
+		e.Say("warning: no majority of the other voters responds, so the cluster has no quorum without %s: %s", name, r.advice())
+	default:
+		e.Say("warning: no majority of the other voters responds, so %s stops using keys but the quorum still depends on it: %s",
+			name, r.advice())
+	}
+	return nil
+}
+
+// advice says what completes the removal. Nobody can keep a stolen node running.
+func (r *removal) advice() string {
+	if r.req.GetStolen() {
+		return fmt.Sprintf("bring %s back now", r.away)
+	}
+	return fmt.Sprintf("keep %s running until %s is back", r.req.GetNode(), r.away)
+}
+
+// send requests the removal, after check.
+func (r *removal) send(ctx context.Context, c *client.Client) (reply *vaultpb.ChangeNodeReply, err error) {
+	if r.ifSafe { // the node checks again, because a voter may have failed while the user was confirming
+		checked := proto.CloneOf(r.req)
+		checked.Action = vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE
+		reply, err = c.ChangeNode(ctx, checked)
+	}
+	// A node of release 0.6 rejects that action, so check has to suffice. A request that is invalid for another reason fails again.
+	if !r.ifSafe || kind.Of(err) == kind.InvalidArgument {
+		reply, err = c.ChangeNode(ctx, r.req)
+	}
+	if r.away != "" && kind.Of(err) == kind.BarrierPending { // an older node gives no advice
+		metadata := map[string]string{}
+		maps.Copy(metadata, kind.Metadata(err))
+		metadata[kind.MetaTry] = r.advice()
+		err = kind.New(kind.BarrierPending, err.Error(), metadata)
+	}
+	return reply, err
+}
+
+// waitsFor returns the unreachable voters if the removal of a node cannot complete without them, because it needs a majority of those
+// that stay. A node that responds with an error, such as a lost HSM, still votes.
+func waitsFor(nodes []*vaultpb.NodeStatus, name string) (away []string) {
+	stay, member := 0, false
+	for _, n := range nodes {
+		member = member || n.GetId() == name
+		if !n.GetVoter() || n.GetId() == name {
+			continue
+		}
+		stay++
+		if n.GetRole() == "unreachable" {
+			away = append(away, n.GetId())
+		}
+	}
+	if !member || stay-len(away) > stay/2 {
+		return nil
+	}
+	return away
+}
