@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -40,16 +40,12 @@ func KeepCA(path string, text []byte) error {
 
 // replaceCA keeps mode and owner: who could read the file goes on.
 func replaceCA(path string, text []byte) error {
-	next := path + ".new"
-	if err := wholefile.Replace(next, text); err != nil {
-		return err
+	err := wholefile.Update(path, text)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) {
+		// The owner is another user, perhaps outside this user namespace. The certificate is public.
+		return wholefile.Publish(path, text)
 	}
-	if ReadableAs(next, path) != nil { // the owner is another user; the certificate is public
-		if err := os.Chmod(next, 0o644); err != nil {
-			return err
-		}
-	}
-	return TakePlace(next, path)
+	return err
 }
 
 // sameCluster: both are authorities of one cluster, and nobody else's.
@@ -64,21 +60,4 @@ func sameCluster(a, b []byte) bool {
 		of, err := pki.Trusted{c}.Cluster()
 		return err != nil || of != cluster
 	})
-}
-
-// ReadableAs gives a new file the mode, owner and group of the one that it is to replace, so that the same users can read it.
-func ReadableAs(draft, present string) error {
-	if err := OwnedAs(draft, present); err != nil {
-		return err
-	}
-	return wholefile.CopyPermissions(draft, present)
-}
-
-// TakePlace moves a file over another, which may be at the end of a link.
-func TakePlace(from, to string) error {
-	to, err := filepath.EvalSymlinks(to)
-	if err != nil {
-		return err
-	}
-	return wholefile.Rename(from, to)
 }

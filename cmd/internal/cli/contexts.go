@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -166,7 +165,7 @@ func UpdateContexts(getenv func(string) string, change func(*Contexts) error) er
 	if path == "" {
 		return ErrNoHome
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := wholefile.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	var refused error // reported by itself, because it is not a failure to write

@@ -15,7 +15,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/internal/suggest"
-	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
@@ -165,23 +164,3 @@ func DecodeBase64(flag, text string) ([]byte, error) {
 
 // MaxPEM bounds a request, a certificate or a chain that is read from a file.
 const MaxPEM = 128 << 10
-
-// OwnedAs is readableAs for owner and group.
-func OwnedAs(draft, present string) error {
-	was, err := os.Stat(present)
-	if err != nil {
-		return err
-	}
-	is, err := os.Stat(draft)
-	if err != nil {
-		return err
-	}
-	had, known := system.InodeOf(was)
-	if has, ok := system.InodeOf(is); known && ok && (has.UID != had.UID || has.GID != had.GID) {
-		if err := os.Chown(draft, had.UID, had.GID); err != nil {
-			return fmt.Errorf("%s belongs to user %d and group %d, and its replacement cannot be given that ownership: "+
-				"run this as that user, or as root (%w)", present, had.UID, had.GID, err)
-		}
-	}
-	return nil
-}

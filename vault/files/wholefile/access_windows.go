@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"unsafe"
@@ -114,9 +115,10 @@ func RestrictCommand(path string) string {
 	return command
 }
 
-// CopyPermissions gives a file the access list of another, and lets it inherit nothing. The other may have been moved there from a private
+// copyPermissions gives a file the access list of another, and lets it inherit nothing. The other may have been moved there from a private
 // folder, and then its present folder would let more people in.
-func CopyPermissions(to, from string) error {
+func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
+	to := draft.Name()
 	d, err := windows.GetNamedSecurityInfo(from, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil {
 		return &fs.PathError{Op: "reading the access list of", Path: from, Err: err}

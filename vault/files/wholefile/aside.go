@@ -14,7 +14,12 @@ func SetAside(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return aside, os.Rename(path, aside)
+	file, err := locate(path)
+	if err != nil {
+		return "", err
+	}
+	defer file.close()
+	return aside, rename(file, entry{path: aside, dir: file.dir})
 }
 
 // FreeName returns the first name of the form PREFIX-N that does not exist.

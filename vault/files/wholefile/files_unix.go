@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -20,64 +21,200 @@ import (
 const maxLinks = 40
 
 // createMovable creates a file that can be renamed and removed while it is open. It gets its mode when it is complete.
-func createMovable(path string, _ os.FileMode) (*os.File, error) {
-	return os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
+func createMovable(e entry, _ os.FileMode) (*os.File, error) {
+	return e.openFile(os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
 }
 
 // openMovable is createMovable for a file that exists. It follows no link.
-func openMovable(path string) (*os.File, error) {
-	return os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW, 0)
+func openMovable(e entry) (*os.File, error) { return e.openFile(os.O_RDWR, 0) }
+
+// openToRead does not wait if the name is a pipe.
+func (e entry) openToRead() (*os.File, error) { return e.openFile(os.O_RDONLY|unix.O_NONBLOCK, 0) }
+
+// at returns the entry as the system calls that end in "at" take it.
+func (e entry) at() (dir int, name string) {
+	if e.dir == nil {
+		return unix.AT_FDCWD, e.path
+	}
+	return int(e.dir.Fd()), filepath.Base(e.path)
+}
+
+// call makes a system call as package os does: it repeats one that a signal interrupted, and names the path in the error.
+func (e entry) call(op string, do func(dir int, name string) error) error {
+	for {
+		if err := do(e.at()); err == nil {
+			return nil
+		} else if !errors.Is(err, unix.EINTR) {
+			return &fs.PathError{Op: op, Path: e.path, Err: err}
+		}
+	}
+}
+
+// openFile follows no link.
+func (e entry) openFile(flags int, mode uint32) (f *os.File, err error) {
+	err = e.call("open", func(dir int, name string) error {
+		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, mode)
+		if err == nil {
+			f = os.NewFile(uintptr(fd), e.path)
+		}
+		return err
+	})
+	return f, err
+}
+
+func (e entry) lstat() (stat unix.Stat_t, err error) {
+	err = e.call("lstat", func(dir int, name string) error { return unix.Fstatat(dir, name, &stat, unix.AT_SYMLINK_NOFOLLOW) })
+	return stat, err
+}
+
+// names reports whether the entry is the name of an open file.
+func (e entry) names(f *os.File) bool {
+	var open unix.Stat_t
+	named, err := e.lstat()
+	return err == nil && unix.Fstat(int(f.Fd()), &open) == nil && open.Dev == named.Dev && open.Ino == named.Ino
+}
+
+func (e entry) remove() error {
+	return e.call("remove", func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
+}
+
+func (e entry) syncDir() error {
+	if e.dir == nil {
+		return system.SyncDir(filepath.Dir(e.path))
+	}
+	dir, err := entry{path: filepath.Dir(e.path) + "/.", dir: e.dir}.openFile(os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// MkdirAll is os.MkdirAll, except that root creates nothing behind another user's link.
+func MkdirAll(path string, mode os.FileMode) error {
+	if os.Geteuid() != 0 {
+		return os.MkdirAll(path, mode)
+	}
+	if isDir(path) {
+		return nil
+	}
+	path = strings.TrimRight(path, "/")
+	if parent, _ := filepath.Split(path); parent != "" {
+		if err := MkdirAll(parent, mode); err != nil {
+			return err
+		}
+	}
+	folder, err := locate(path)
+	if err != nil {
+		return err
+	}
+	defer folder.close()
+	err = folder.call("mkdir", func(dir int, name string) error { return unix.Mkdirat(dir, name, uint32(mode.Perm())) })
+	switch {
+	case isDir(path): // another process may have been faster
+		return nil
+	case errors.Is(err, fs.ErrExist):
+		return &fs.PathError{Op: "mkdir", Path: path, Err: unix.ENOTDIR}
+	}
+	return err
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+const sharedSocketMode = 0o660
+
+// ShareSocket lets a group open a socket that this process has just created.
+func ShareSocket(path string, gid int) error {
+	socket, err := locate(path)
+	if err != nil {
+		return err
+	}
+	defer socket.close()
+	if err := socket.shareSocket(gid); err != nil {
+		return fmt.Errorf("giving group %d access to %s: %w", gid, path, err)
+	}
+	return nil
 }
 
 // checkName refuses names that would not lead to a file of that name. Only Windows has those.
 func checkName(string) error { return nil }
 
-// Rename moves a file over another in one step.
-func Rename(from, to string) error { return os.Rename(from, to) }
+// rename moves a file over another in one step.
+func rename(from, to entry) error {
+	fromDir, fromName := from.at()
+	return to.call("rename to", func(dir int, name string) error { return unix.Renameat(fromDir, fromName, dir, name) })
+}
 
 // renameNew is os.Rename that takes nobody's place. Where the file system cannot be told so (NFS), a link does it.
-func renameNew(from, to string) error {
-	err := renameExclusive(from, to)
+func renameNew(from, to entry) error {
+	fromDir, fromName := from.at()
+	toDir, toName := to.at()
+	err := renameExclusive(fromDir, fromName, toDir, toName)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-		if err = os.Link(from, to); err == nil {
-			err = os.Remove(from)
+		err = to.call("link", func(dir int, name string) error { return unix.Linkat(fromDir, fromName, dir, name, 0) })
+		if err == nil {
+			err = from.remove()
 		}
 	}
 	return err
 }
 
+// locate finds a name in its folder. It follows the links that lead to the folder, but not the name.
+func locate(path string) (entry, error) {
+	if os.Geteuid() != 0 {
+		return entry{path: path}, nil
+	}
+	file, _, err := walkAsRoot(path, false)
+	return file, err
+}
+
 // follow goes from link to link until there is none, also where the last one leads to nothing yet. It ends before a descriptor of this
 // process (/dev/stdout leads to one): what is open there may be a file to which others write as well, and is not to be replaced.
-func follow(path string) (file string, fd int, err error) {
+func follow(path string) (file entry, fd int, err error) {
+	if os.Geteuid() == 0 {
+		return walkAsRoot(path, true)
+	}
 	for range maxLinks {
 		dir, name := filepath.Split(path)
 		if dir == "" {
 			dir = "."
 		}
 		if dir, err = filepath.EvalSymlinks(dir); err != nil {
-			return "", 0, err
+			return entry{}, 0, err
 		}
 		if fd, err := strconv.Atoi(name); err == nil && dir == descriptorDir() {
-			return "", fd, nil
+			return entry{}, fd, nil
 		}
 		path = filepath.Join(dir, name)
 		to, err := os.Readlink(path)
 		switch {
 		case errors.Is(err, unix.EINVAL) || errors.Is(err, fs.ErrNotExist): // no link, or nothing
-			return path, 0, nil
+			return entry{path: path}, 0, nil
 		case err != nil:
-			return "", 0, err
+			return entry{}, 0, err
 		case !filepath.IsAbs(to):
 			to = dir + "/" + to // not Join: it would take link/.. for nothing
 		}
 		path = to
 	}
-	return "", 0, unix.ELOOP
+	return entry{}, 0, unix.ELOOP
 }
 
 // open opens what is not replaced. A descriptor is copied and not opened anew, because that would begin at the start of its file, and
 // cannot be done with a socket.
 func (t target) open() (*os.File, error) {
+	if t.dir != nil {
+		f, err := t.openFile(os.O_WRONLY|unix.O_NOCTTY, 0)
+		if err != nil {
+			return nil, err
+		}
+		if info, err := f.Stat(); err != nil || IsFile(info) { // another user has put a file in the place of the pipe
+			return nil, errors.Join(ErrBusy, f.Close())
+		}
+		return f, nil
+	}
 	if t.special != "" {
 		return os.OpenFile(t.special, os.O_WRONLY|unix.O_NOCTTY, 0)
 	}
@@ -105,11 +242,7 @@ func CheckPrivate(path string, info fs.FileInfo) error {
 // RestrictCommand returns the command by which a user keeps others out of a file.
 func RestrictCommand(path string) string { return suggest.Command("chmod 600 %s", path) }
 
-// CopyPermissions gives a file the mode of another, or its access list on Windows.
-func CopyPermissions(to, from string) error {
-	info, err := os.Stat(from)
-	if err != nil {
-		return err
-	}
-	return os.Chmod(to, info.Mode().Perm())
+// copyPermissions gives a file the mode of another, or its access list on Windows.
+func copyPermissions(draft *os.File, _ string, model fs.FileInfo) error {
+	return draft.Chmod(model.Mode().Perm())
 }

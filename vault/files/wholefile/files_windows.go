@@ -13,12 +13,14 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/conclave-vault/conclave/internal/system"
 )
 
 // What is not described here is described in files_unix.go.
 
 // createMovable gives a secret its access list as it creates the file. Anyone who had opened it before a later change could still read it.
-func createMovable(path string, mode os.FileMode) (*os.File, error) {
+func createMovable(e entry, mode os.FileMode) (*os.File, error) {
 	var attributes *windows.SecurityAttributes
 	if mode&0o077 == 0 {
 		private, err := onlyThisUser()
@@ -28,11 +30,11 @@ func createMovable(path string, mode os.FileMode) (*os.File, error) {
 		attributes = &windows.SecurityAttributes{SecurityDescriptor: private}
 		attributes.Length = uint32(unsafe.Sizeof(*attributes))
 	}
-	return createFile(path, readWrite, attributes, windows.CREATE_NEW)
+	return createFile(e.path, readWrite, attributes, windows.CREATE_NEW)
 }
 
-func openMovable(path string) (*os.File, error) {
-	return createFile(path, readWrite, nil, windows.OPEN_EXISTING)
+func openMovable(e entry) (*os.File, error) {
+	return createFile(e.path, readWrite, nil, windows.OPEN_EXISTING)
 }
 
 const readWrite = windows.GENERIC_READ | windows.GENERIC_WRITE
@@ -68,9 +70,26 @@ func checkName(path string) error {
 	return nil
 }
 
-func Rename(from, to string) error { return move(from, to, windows.MOVEFILE_REPLACE_EXISTING) }
+func rename(from, to entry) error { return move(from.path, to.path, windows.MOVEFILE_REPLACE_EXISTING) }
 
-func renameNew(from, to string) error { return move(from, to, 0) }
+func renameNew(from, to entry) error { return move(from.path, to.path, 0) }
+
+func locate(path string) (entry, error) { return entry{path: path}, nil }
+
+func (e entry) remove() error { return os.Remove(e.path) }
+
+func (e entry) openToRead() (*os.File, error) { return os.Open(e.path) }
+
+func (e entry) syncDir() error { return system.SyncDir(filepath.Dir(e.path)) }
+
+func (e entry) names(f *os.File) bool {
+	mine, errMine := f.Stat()
+	named, errNamed := os.Stat(e.path)
+	return errMine == nil && errNamed == nil && os.SameFile(mine, named)
+}
+
+// MkdirAll is os.MkdirAll.
+func MkdirAll(dir string, mode os.FileMode) error { return os.MkdirAll(dir, mode) }
 
 // Windows does not replace a file that is open. Virus scanners, indexers and other commands open files briefly, so move tries again.
 const (
@@ -97,11 +116,11 @@ func move(from, to string, flags uint32) error {
 }
 
 // follow resolves only a name that is a link itself, because EvalSymlinks fails on some virtual drives.
-func follow(path string) (file string, fd int, err error) {
+func follow(path string) (file entry, fd int, err error) {
 	if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSymlink {
-		return path, 0, nil
+		return entry{path: path}, 0, nil
 	}
-	file, err = filepath.EvalSymlinks(path)
+	file.path, err = filepath.EvalSymlinks(path)
 	return file, 0, err
 }
 

@@ -83,7 +83,7 @@ func (f loginFlags) login(ctx context.Context, e *cli.Env, provider string) erro
 		return err
 	}
 	token := warrant.FormatToken(reply.GetSession().GetId(), secret, false)
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+	if err := wholefile.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
 	if err := wholefile.Write(file, func(w io.Writer) error { _, err := io.WriteString(w, token+"\n"); return err }); err != nil {

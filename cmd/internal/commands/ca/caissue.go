@@ -332,7 +332,7 @@ func (h *holding) tend(ctx context.Context, e *cli.Env, c *client.Client) (_ cli
 		if err := run.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) { // a server that it has started keeps the pipes
 			return nil, due, fmt.Errorf("%s was updated, but --reload failed: %w", file, err)
 		}
-		err = os.Remove(unread)
+		err = wholefile.Unlink(unread)
 	}
 	return issuedObject(had).With("renewed", renewed).With("key", h.prefix+".key").With("certificate", file), dueOf(had), err
 }
@@ -369,7 +369,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 		if strings.TrimSpace(string(noted)) == serial {
 			return nil, errRevoked
 		}
-		_ = os.Remove(note) // it is about a former certificate, and does no harm if it stays
+		_ = wholefile.Unlink(note) // it is about a former certificate, and does no harm if it stays
 	}
 	had, err := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: h.order.GetName(), Serial: serial})
 	switch {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 func caSSH(e *cli.Env) *cobra.Command {
@@ -142,7 +142,7 @@ func (t sshTrust) refresh(ctx context.Context, e *cli.Env, c *client.Client) (ch
 			body = bytes.ReplaceAll(body, []byte("@cert-authority * "), []byte("@cert-authority "+t.hosts+" "))
 		}
 		path := filepath.Join(t.dir, name)
-		if err := os.MkdirAll(t.dir, 0o755); err != nil {
+		if err := wholefile.MkdirAll(t.dir, 0o755); err != nil {
 			return changed, cli.NotWritten(path, err)
 		}
 		replaced, err := e.Republish(path, body)

@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"context"
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -29,6 +30,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -82,14 +84,17 @@ func pkiRevoke(e *cli.Env) *cobra.Command {
 			impact.Reach{Env: e, Client: c}.NearPeople(cmd.Context(), err, req.GetRole()+"/"+req.GetName())
 			if status.Code(err) == codes.Unauthenticated && ownRevocation(e, req) { // it cut its own connection, and the second try is nobody's
 				e.Say("your certificate is not accepted any more: it is revoked")
+				warnOfUnlisted(e, req)
 				return nil
 			}
 			if err := e.Show(reply, err); err != nil {
 				return err
 			}
 			if ownRevocation(e, req) { // who cannot ask any more
+				warnOfUnlisted(e, req)
 				return nil
 			}
+			warnOfRemaining(cmd.Context(), e, c, req)
 			impact.Reach{Env: e, Client: c}.Ended(cmd.Context(), reply.GetIndex())
 			dismissed := &vaultpb.AnalyseDismissalRequest{Role: req.GetRole(), Name: req.GetName(), Serial: req.GetSerial()}
 			left, err := incident.New(c, time.Now()).Dismissal(cmd.Context(), dismissed) // after it, because the revocation waits for nothing
@@ -126,6 +131,44 @@ func pkiRevoke(e *cli.Env) *cobra.Command {
 	e.CompleteFlag(c, "serial", cli.CertificateSerials)
 	e.AsksFirst(c)
 	return c
+}
+
+// warnOfRemaining names the certificates that a holder still has after one was revoked. A folder usually holds two, because a renewal
+// keeps the pair that it replaces.
+func warnOfRemaining(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.RevokeCertificateRequest) {
+	if req.GetSerial() == "" {
+		return
+	}
+	holders := certificateFilter{names: []string{req.GetName()}, roles: []string{req.GetRole()}, valid: true}
+	reply, err := holders.apply(c.ListCertificates, time.Now())(ctx, nil)
+	if err != nil {
+		warnOfUnlisted(e, req)
+		return
+	}
+	// The node that answers may not have applied the revocation yet.
+	others := slices.DeleteFunc(reply.GetItems(), func(r *vaultpb.Certificate) bool { return r.GetSerial() == req.GetSerial() })
+	if len(others) == 0 {
+		return
+	}
+	e.Say("warning: these other certificates of %s %s are still valid, and a copy of the holder's folder may have one in its %s files:",
+		req.GetRole(), req.GetName(), cli.PreviousSuffix)
+	for _, r := range others {
+		e.Say("  %s   (expires on %s)", suggest.Command("conclave client-cert revoke --role %s --name %s --serial %s",
+			r.GetRole(), r.GetName(), r.GetSerial()), plain.Stamp(r.GetNotAfter().AsTime()))
+	}
+	e.Say("to revoke all of them, and the holder's tokens: %s", revokeHolderCommand(req))
+}
+
+// warnOfUnlisted is warnOfRemaining for a caller who cannot list the certificates.
+func warnOfUnlisted(e *cli.Env, req *vaultpb.RevokeCertificateRequest) {
+	if req.GetSerial() != "" {
+		e.Say("warning: any other certificate of %s %s is still valid, such as the one in its %s files; to revoke all of them, and the "+
+			"holder's tokens: %s", req.GetRole(), req.GetName(), cli.PreviousSuffix, revokeHolderCommand(req))
+	}
+}
+
+func revokeHolderCommand(req *vaultpb.RevokeCertificateRequest) string {
+	return suggest.Command("conclave client-cert revoke --role %s --name %s", req.GetRole(), req.GetName())
 }
 
 // outlasting are the orders that may still give somebody access, or come into force later.
@@ -241,7 +284,7 @@ func FilesFor(out, name string) (Files, error) {
 		if name != filepath.Base(name) || name == "." || name == ".." {
 			return Files{}, cli.BadArgument(fmt.Sprintf("the name %q cannot be used as a file name", name), "--out PREFIX")
 		}
-		if err := os.MkdirAll(out, 0o700); err != nil {
+		if err := wholefile.MkdirAll(out, 0o700); err != nil {
 			return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "another --out")
 		}
 		prefix = filepath.Join(out, name)
@@ -345,18 +388,25 @@ func newKeyFile(ctx context.Context, path, name string) ([]byte, *ecdsa.PrivateK
 	if err != nil {
 		return nil, nil, fmt.Errorf("generating a key: %w", err)
 	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
+	text, err := keyPEM(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("encoding the key: %w", err)
+		return nil, nil, err
 	}
-	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 	defer clear(text)
-	defer clear(der)
 	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("creating a certificate request: %w", err)
 	}
 	return csr, key, cli.CreateFile(ctx, path, text, 0o600)
+}
+
+func keyPEM(key crypto.PrivateKey) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the key: %w", err)
+	}
+	defer clear(der)
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
 func CertificatePEM(der []byte) []byte {

@@ -33,10 +33,12 @@ type renewal struct {
 	ttl       *durationpb.Duration
 	revokeOld bool
 	alone     bool
+	// A run that renews nothing can check whether the files could be replaced, and then warns or fails if not.
+	warnOfFiles, checkFiles bool
 }
 
 func pkiRenew(e *cli.Env) *cobra.Command {
-	var r renewal
+	r := renewal{warnOfFiles: true}
 	c := &cobra.Command{
 		Use: "renew", Short: "Renew your own certificate: same role and name, a new private key", Args: cobra.NoArgs,
 		Long: `Generate a new private key locally, request a certificate for your own role and name, and test it against the cluster. Only
@@ -51,7 +53,7 @@ The old certificate stays valid until it expires, so programs that have loaded i
 A token that is bound to the old key does not work with the new one.
 
 The replaced files are kept next to the new ones, with names that end in ".previous", because a cluster that is restored from an
-earlier backup knows only the old certificate. --revoke-old and --revoke-others leave no such files.
+earlier backup knows only the old certificate. --revoke-old and --revoke-others revoke that pair too, and delete it.
 
 Anyone who has a copy of your key may also have renewed your certificate. --revoke-others revokes every certificate of your role and
 name except the new one, and the tokens that are bound to their keys. If you are an administrator, it revokes all your tokens.
@@ -68,6 +70,7 @@ To renew from cron (conclave help renewal has a systemd timer):
 	c.Flags().BoolVar(&r.revokeOld, "revoke-old", false, "revoke the old certificate when the new one works")
 	c.Flags().BoolVar(&r.alone, "revoke-others", false,
 		"revoke every other certificate of your role and name, including any that someone renewed with a copy of your key")
+	c.Flags().BoolVar(&r.checkFiles, "check-files", false, "fail if the files cannot be replaced, even if the certificate is not due yet")
 	c.MarkFlagsMutuallyExclusive("revoke-old", "revoke-others")
 	return c
 }
@@ -97,6 +100,13 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 	var ca *x509.Certificate
 	keep := func() error {
 		refreshCA(e, CertificatePEM(ca.Raw))
+		if r.warnOfFiles && r.out == "" {
+			if err := present.renewable(); err != nil && r.checkFiles {
+				return err
+			} else if err != nil {
+				e.Say("warning: the certificate is not due yet, but its renewal will fail: %v", err)
+			}
+		}
 		return e.Print(cli.Object{
 			{Name: "renewed", Value: false}, {Name: "key", Value: present.Key}, {Name: "certificate", Value: present.Certificate},
 			{Name: "not_after", Value: old.NotAfter.UTC()},
@@ -115,24 +125,13 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		return cli.BadArgument(err.Error(), "")
 	}
 	files := present.drafts()
-	for _, path := range []string{present.Key, present.Certificate} {
-		if r.out != "" {
-			break // they stay
-		}
-		if cli.SameFile(present.Key, present.Certificate) {
-			return cli.BadArgument("the certificate and key are in one file, but renewal needs separate files", "--out DIR")
-		}
-		if _, err := textfile.ReadKeyPair(present.Certificate, present.Key, ""); errors.Is(err, textfile.ErrLocked) {
-			return cli.BadArgument("the key is encrypted, and renewal would replace it with one that is not", "--out DIR, and encrypt the new key")
-		}
-		if err := replaceable(path); err != nil { // before there is another certificate, which nobody could use
-			return cli.BadArgument(err.Error(), "--out DIR")
-		}
+	if r.out == "" {
+		err = present.renewable() // before there is another certificate, which nobody could use
+	} else {
+		files, err = FilesFor(r.out, id.Name)
 	}
-	if r.out != "" {
-		if files, err = FilesFor(r.out, id.Name); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	if r.alone { // first of all, because a thief may have taken every place for another one
 		if err := revoke(cmd, cfg, cfg.Certificate, &vaultpb.RevokeCertificateRequest{Role: id.Role, Name: id.Name, Except: pki.Serial(old), Reason: "renewed"}); err != nil {
@@ -168,7 +167,12 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 				e.Say("warning: the previous certificate could not be kept: %v", err)
 			}
 		}
-		if err := present.install(); err != nil {
+		key, err := keyPEM(pair.PrivateKey)
+		if err != nil {
+			return err
+		}
+		defer clear(key)
+		if err := present.install(key, CertificatePEM(reply.GetCertificate())); err != nil {
 			return err
 		}
 		refreshCA(e, CertificatePEM(reply.GetCa()))
@@ -181,8 +185,8 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		if err := revoke(cmd, cfg, pair, ended); err != nil {
 			return fmt.Errorf("the new certificate is installed, but the old one is not revoked: %w", err)
 		}
-		if err := present.removePrevious(); err != nil {
-			e.Say("warning: the files of an earlier certificate could not be removed: %v", err)
+		if err := retirePrevious(e, cmd, cfg, pair, id.Role, id.Name, present.previous()); err != nil {
+			return err
 		}
 	}
 	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}}
@@ -277,17 +281,35 @@ func (f Files) lock(ctx context.Context) (unlock func(), err error) {
 }
 
 // install puts the drafts in the place of the present files. Two files cannot be replaced at once: takeUp finishes what a crash leaves between.
-func (f Files) install() error {
+// The drafts are written again, with the owner and mode of the present files, because by now their names may lead to other files.
+func (f Files) install(key, certificate []byte) error {
 	next := f.drafts()
-	for draft, present := range map[string]string{next.Key: f.Key, next.Certificate: f.Certificate} {
-		if err := cli.ReadableAs(draft, present); err != nil { // before anything is replaced
-			return err
-		}
-	}
-	if err := cli.TakePlace(next.Key, f.Key); err != nil {
+	if err := wholefile.PlaceLike(next.Key, f.Key, key); err != nil {
 		return err
 	}
-	return cli.TakePlace(next.Certificate, f.Certificate)
+	if err := wholefile.PlaceLike(next.Certificate, f.Certificate, certificate); err != nil {
+		return err
+	}
+	if err := wholefile.Rename(next.Key, f.Key); err != nil {
+		return err
+	}
+	return wholefile.Rename(next.Certificate, f.Certificate)
+}
+
+// renewable says why the pair cannot be renewed in place.
+func (f Files) renewable() error {
+	if cli.SameFile(f.Key, f.Certificate) {
+		return cli.BadArgument("the certificate and key are in one file, but renewal needs separate files", "--out DIR")
+	}
+	if _, err := textfile.ReadKeyPair(f.Certificate, f.Key, ""); errors.Is(err, textfile.ErrLocked) {
+		return cli.BadArgument("the key is encrypted, and renewal would replace it with one that is not", "--out DIR, and encrypt the new key")
+	}
+	for _, path := range []string{f.Key, f.Certificate} {
+		if err := replaceable(path); err != nil {
+			return cli.BadArgument(err.Error(), "--out DIR")
+		}
+	}
+	return nil
 }
 
 // replaceable says why a file cannot be replaced by one that the same people and programs can read. It leaves what is there.
@@ -295,25 +317,21 @@ func replaceable(path string) error {
 	if err := wholefile.Writable(path); err != nil {
 		return err
 	}
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
+	probe := path + ".new-probe"
+	if err := wholefile.PlaceLike(probe, path, nil); err != nil {
 		return err
 	}
-	probe, err := os.CreateTemp(filepath.Dir(path), ".probe-*")
-	if err != nil {
-		return err
-	}
-	return errors.Join(cli.ReadableAs(probe.Name(), path), probe.Close(), os.Remove(probe.Name()))
+	return wholefile.Unlink(probe)
 }
 
 // takeUp ends a renewal that was interrupted: after the key had taken its place the certificate follows, before that nothing was changed.
 func (f Files) takeUp() error {
 	next := f.drafts()
 	if _, err := os.Lstat(next.Key); err == nil {
-		return errors.Join(os.Remove(next.Key), ignoreAbsent(os.Remove(next.Certificate)))
+		return next.remove()
 	}
 	if _, err := os.Lstat(next.Certificate); err == nil {
-		return errors.Join(cli.ReadableAs(next.Certificate, f.Certificate), cli.TakePlace(next.Certificate, f.Certificate))
+		return wholefile.Rename(next.Certificate, f.Certificate) // install has given it its owner and mode
 	}
 	return nil
 }

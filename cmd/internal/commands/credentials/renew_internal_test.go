@@ -20,7 +20,7 @@ func TestARenewalReplacesBothFilesOrNone(t *testing.T) {
 	write(f.Certificate, "old")
 	write(f.drafts().Key, "new")
 	write(f.drafts().Certificate, "new")
-	if err := f.install(); err == nil { // there is no key whose place the new one could take
+	if err := f.install([]byte("new"), []byte("new")); err == nil { // there is no key whose place the new one could take
 		t.Error("half of it is done")
 	}
 	if now, err := os.ReadFile(f.Certificate); err != nil || string(now) != "old" {
@@ -30,7 +30,7 @@ func TestARenewalReplacesBothFilesOrNone(t *testing.T) {
 	if err := os.Chown(f.Key, os.Getuid(), 12); err != nil {
 		t.Skipf("only root gives files away: %v", err)
 	}
-	if err := f.install(); err != nil {
+	if err := f.install([]byte("new"), []byte("new")); err != nil {
 		t.Fatal(err)
 	}
 	info, err := os.Stat(f.Key)

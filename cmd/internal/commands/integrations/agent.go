@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 func agentCommand(e *cli.Env) *cobra.Command {
@@ -94,11 +95,14 @@ func listenUnix(path, group string) (net.Listener, error) {
 	if path == "" || path[0] == '@' { // an abstract socket has no permissions
 		return nil, errors.New("give the path of a file")
 	}
+	if err := wholefile.CheckFolder(path); errors.Is(err, wholefile.ErrForeignLink) { // Listen reports the other errors
+		return nil, err
+	}
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if conn, err := net.Dial("unix", path); err == nil {
 			_ = conn.Close()
 		} else if errors.Is(err, system.ErrConnectionRefused) {
-			_ = os.Remove(path) // if it stays, Listen says so
+			_ = wholefile.Unlink(path) // if it stays, Listen says so
 		}
 	}
 	return listenPrivately(path, group)

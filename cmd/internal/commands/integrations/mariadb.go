@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -148,7 +147,7 @@ func (o onboarding) mariaDBSite(ctx context.Context, e *cli.Env, c *client.Clien
 	}
 	s.url = "https://" + e.Addresses()[0] + transit.Prefix + mount
 	s.settings, s.ca = filepath.Join(dir, s.name+".cnf"), filepath.Join(dir, "ca.crt")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := wholefile.MkdirAll(dir, 0o700); err != nil {
 		return s, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err), "another --out")
 	}
 	return s, cli.NotWritten(s.settings, wholefile.Vacant(s.settings))

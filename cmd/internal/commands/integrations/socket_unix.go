@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/user"
 	"strconv"
 	"syscall"
+
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // listenPrivately creates a socket that only this user can open, and the group if one is named.
@@ -26,8 +27,8 @@ func listenPrivately(path, group string) (net.Listener, error) {
 	gid, err := strconv.ParseUint(group, 10, 31)
 	if err != nil {
 		err = fmt.Errorf("there is no group %q", group)
-	} else if err = os.Chown(path, -1, int(gid)); err == nil {
-		err = os.Chmod(path, 0o660)
+	} else {
+		err = wholefile.ShareSocket(path, int(gid))
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Close())

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // fileArg lets a command of one key take its input as a second argument, in place of --in.
@@ -159,7 +160,7 @@ func cipherCommand[R proto.Message](e *cli.Env, use, short, field string, key *c
 			}
 			src.Close() // the output may be the same file, which Windows does not replace while it is open
 			if draft, ok := w.(*os.File); ok && use == "rewrap" && out != cli.StandardStream && cli.SameFile(in, out) {
-				return cli.OwnedAs(draft.Name(), in)
+				return wholefile.OwnAs(draft, in)
 			}
 			return nil
 		}

@@ -1,0 +1,113 @@
+package wholefile
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/conclave-vault/conclave/internal/system"
+)
+
+// permissions say who may open a new file. They are set on the open draft, because by then its name may lead to another file.
+type permissions struct {
+	mode      os.FileMode
+	model     fs.FileInfo // if not nil, the file gets the owner and the mode or access list of this one
+	modelPath string
+}
+
+func withMode(mode os.FileMode) permissions { return permissions{mode: mode} }
+
+func like(path string, info fs.FileInfo) permissions {
+	return permissions{mode: privateMode, model: info, modelPath: path}
+}
+
+func (p permissions) giveTo(f *os.File) error {
+	if p.model == nil {
+		return f.Chmod(p.mode)
+	}
+	if err := giveOwner(f, p.modelPath, p.model); err != nil {
+		return err
+	}
+	return copyPermissions(f, p.modelPath, p.model)
+}
+
+// OwnAs gives an open file the owner and group of another.
+func OwnAs(f *os.File, model string) error {
+	info, err := os.Stat(model)
+	if err != nil {
+		return err
+	}
+	return giveOwner(f, model, info)
+}
+
+func giveOwner(f *os.File, path string, model fs.FileInfo) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	want, known := system.InodeOf(model)
+	has, _ := system.InodeOf(info)
+	if !known || (has.UID == want.UID && has.GID == want.GID) {
+		return nil
+	}
+	if err := f.Chown(want.UID, want.GID); err != nil {
+		return fmt.Errorf("%s belongs to user %d and group %d, and its replacement cannot be given that ownership: "+
+			"run this as that user, or as root (%w)", path, want.UID, want.GID, err)
+	}
+	return nil
+}
+
+// Update is Replace for a file that exists, and keeps its owner, group and mode.
+func Update(path string, content []byte) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if err := put(path, like(path, info), rename, whole(content)); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}
+
+// PlaceLike is Place for a file that gets the owner, group and mode of another, so that the same users can read it.
+func PlaceLike(path, model string, content []byte) error {
+	info, err := os.Stat(model)
+	if err != nil {
+		return err
+	}
+	if err := placeAt(path, like(model, info), whole(content)); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}
+
+// Copy is PlaceLike with the content of the original. Content and owner come from one open file, so that nobody gets a copy of a file
+// that they cannot read.
+func Copy(path, original string) error {
+	source, _, err := follow(original)
+	if err != nil {
+		return err
+	}
+	defer source.close()
+	f, err := source.openToRead()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if !IsFile(info) {
+		return fmt.Errorf("%s is not a regular file", original)
+	}
+	err = placeAt(path, like(original, info), func(w io.Writer) error {
+		_, err := io.Copy(w, f)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
+}

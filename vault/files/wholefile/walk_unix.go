@@ -1,0 +1,180 @@
+//go:build unix
+
+package wholefile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// folder is a directory on a path.
+type folder struct {
+	path string // without links
+	stat unix.Stat_t
+}
+
+// hostRoot is the user ID that the system's own files have. It is not 0 in a user namespace, such as a rootless container.
+var hostRoot = sync.OnceValue(func() uint32 {
+	var proc unix.Stat_t
+	_ = unix.Stat("/proc", &proc) // without /proc, it is 0
+	return proc.Uid
+})
+
+func isRoot(uid uint32) bool { return uid == 0 || uid == hostRoot() }
+
+// shared reports whether a user other than root can create names in the folder. An access list that allows it sets the group's bit.
+func (f folder) shared() bool { return !isRoot(f.stat.Uid) || f.stat.Mode&0o022 != 0 }
+
+// sticky reports whether the folder is like /tmp, where nobody else can replace what root has made.
+func (f folder) sticky() bool { return isRoot(f.stat.Uid) && f.stat.Mode&unix.S_ISVTX != 0 }
+
+// contains reports whether another folder is in this one and has the same writers. A folder of root's or of a third user's is outside,
+// wherever it is.
+func (f folder) contains(other folder) bool {
+	below, err := filepath.Rel(f.path, other.path)
+	sameOwner := other.stat.Uid == f.stat.Uid && (!isRoot(f.stat.Uid) || other.stat.Gid == f.stat.Gid)
+	return err == nil && filepath.IsLocal(below) && sameOwner && other.shared() && !other.sticky()
+}
+
+// walk resolves a path for root, one name at a time. It opens each folder through the one before, and lets the kernel follow no link,
+// so what it has checked is what it uses. os.Root would not do, because it refuses absolute links and does not say who can write.
+type walk struct {
+	folder
+	here    entry  // holds the open folder
+	exposed bool   // whether a folder so far was shared
+	link    string // the first link that another user could have made, or ""
+	fence   folder // the folder of that link, which the rest of the path must not leave
+}
+
+// walkAsRoot is follow, or locate if the last name is not to be followed.
+func walkAsRoot(path string, followLast bool) (file entry, fd int, err error) {
+	var w walk
+	defer func() {
+		if file.dir == nil {
+			w.here.close()
+		}
+	}()
+	names, err := w.begin(path)
+	for links := 0; err == nil; {
+		name, last := names[0], len(names) == 1
+		names = names[1:]
+		if fd, err := strconv.Atoi(name); err == nil && last && followLast && w.path == descriptorDir() {
+			return entry{}, fd, nil
+		}
+		if name == "" || name == "." || name == ".." {
+			if last {
+				return entry{}, 0, ErrDirectory
+			}
+			err = w.enter(name)
+			continue
+		}
+		next := entry{path: filepath.Join(w.path, name), dir: w.here.dir}
+		stat, failed := next.lstat()
+		isLink := failed == nil && stat.Mode&unix.S_IFMT == unix.S_IFLNK
+		switch {
+		case isLink && (followLast || !last):
+			if links++; links > maxLinks {
+				return entry{}, 0, unix.ELOOP
+			}
+			var to []string
+			to, err = w.through(next, stat.Uid)
+			names = append(to, names...)
+		case !last:
+			err = w.enter(name)
+		case failed != nil && !errors.Is(failed, fs.ErrNotExist):
+			err = failed
+		case w.exposed:
+			return next, 0, nil
+		default:
+			return entry{path: next.path}, 0, nil
+		}
+	}
+	return entry{}, 0, err
+}
+
+// begin goes to where a path starts, and returns its names.
+func (w *walk) begin(path string) ([]string, error) {
+	names := strings.Split(path, "/")
+	switch {
+	case filepath.IsAbs(path):
+		return names, w.open(entry{path: "/"}, "/")
+	case w.here.dir == nil:
+		return names, w.open(entry{path: "."}, ".")
+	}
+	return names, nil
+}
+
+func (w *walk) enter(name string) error {
+	if name == "" || name == "." {
+		return nil
+	}
+	// Join would remove a name that is "..".
+	return w.open(entry{path: strings.TrimSuffix(w.path, "/") + "/" + name, dir: w.here.dir}, filepath.Join(w.path, name))
+}
+
+func (w *walk) open(e entry, path string) error {
+	dir, err := e.openFile(searchOnly|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	w.here.close()
+	w.here.dir, w.path = dir, path
+	if err := unix.Fstat(int(dir.Fd()), &w.stat); err != nil {
+		return &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	w.exposed = w.exposed || w.shared()
+	if w.link != "" && !w.fence.contains(w.folder) {
+		return w.leadsOut()
+	}
+	return nil
+}
+
+// through returns the names for which a link stands, if root may follow it.
+func (w *walk) through(link entry, owner uint32) ([]string, error) {
+	var to string
+	err := link.call("readlink", func(dir int, name string) error {
+		text := make([]byte, unix.PathMax)
+		n, err := unix.Readlinkat(dir, name, text)
+		to = string(text[:max(n, 0)])
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !w.shared() || (w.sticky() && isRoot(owner)):
+		return w.begin(to)
+	case w.sticky():
+		return nil, fmt.Errorf("%s is a link of user %d, so %w; remove it", link.path, owner, ErrForeignLink)
+	case w.link == "": // who owns the link does not matter, because the folder's writers can rename it
+		w.link, w.fence = link.path, w.folder
+	}
+	if !filepath.IsAbs(to) {
+		return w.begin(to)
+	}
+	fence := w.fence.path
+	if !filepath.IsAbs(fence) {
+		current, err := unix.Getwd() // os.Getwd may return a path with links
+		if err != nil {
+			return nil, err
+		}
+		fence = filepath.Join(current, fence)
+	}
+	below, inside := strings.CutPrefix(to+"/", strings.TrimSuffix(fence, "/")+"/")
+	up, err := filepath.Rel(w.path, w.fence.path)
+	if !inside || err != nil {
+		return nil, w.leadsOut()
+	}
+	return w.begin(strings.TrimSuffix(up+"/"+below, "/"))
+}
+
+func (w *walk) leadsOut() error {
+	return fmt.Errorf("the link %s leads out of a folder that another user can write, so %w; "+
+		"name the real path, run this as that user, or let only root write to the folder", w.link, ErrForeignLink)
+}
