@@ -31,6 +31,7 @@ type anchors struct {
 	plane    *control.Plane
 	usage    *usage.Log
 	identity crypto.Signer
+	admitted uint64 // see Config.Admitted
 
 	mu      sync.Mutex
 	checked usage.Head // the anchor that this node's log was last compared with,
@@ -105,10 +106,22 @@ func (a *anchors) propose(ctx context.Context, newest uint64) error {
 	return control.Refusal(result)
 }
 
+// own returns this node's record. While the node replays the log up to its admission, its name may still be that of a former machine,
+// whose anchors describe another usage log. The identity key cannot tell the two apart, because an HSM token may be reused.
+func (a *anchors) own(s *fsm.State) (fsm.Node, bool) {
+	if s.Applied() < a.admitted {
+		return fsm.Node{}, false
+	}
+	return s.Node(a.plane.Node)
+}
+
 // sign returns nil if this node's log needs no new anchor. It needs no master, so a sealed node signs too.
 func (a *anchors) sign() (*fsm.UsageHead, error) {
 	s := a.plane.State()
-	n, _ := s.Node(a.plane.Node)
+	n, known := a.own(s)
+	if !known {
+		return nil, nil
+	}
 	broken, err := a.lacks(n.Anchor)
 	if err != nil {
 		return nil, err
@@ -150,7 +163,7 @@ func (v *Vault) AnchorTrouble() string { return v.anchors.trouble() }
 
 // trouble says, for status, that this node's log lost its end; empty: it did not, or long ago.
 func (a *anchors) trouble() string {
-	n, _ := a.plane.State().Node(a.plane.Node)
+	n, _ := a.own(a.plane.State())
 	switch lacking, err := a.lacks(n.Anchor); {
 	case err != nil:
 		return fmt.Sprintf("its usage log cannot be compared with its anchor: %v", err)

@@ -45,6 +45,8 @@ type Config struct {
 	Version string // of the program, for status
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
 	ClusterAddr, APIAddr string
+	// Admitted is an index at which the state has this machine as a member; 0 for a node that did not join.
+	Admitted uint64
 	// APINames are further names for this node's certificate, such as that of a load balancer. Optional.
 	APINames []string
 	// GossipAddr is where this node gossips, told to nodes that ask; empty: it does not.
@@ -211,7 +213,7 @@ func New(cfg Config) (*Vault, error) {
 			return done.Erasure, err
 		},
 	})
-	v.anchors = &anchors{plane: v.Control, usage: cfg.Usage, identity: cfg.Token.Identity()}
+	v.anchors = &anchors{plane: v.Control, usage: cfg.Usage, identity: cfg.Token.Identity(), admitted: cfg.Admitted}
 	if cfg.LogsTrouble == nil {
 		cfg.LogsTrouble = cfg.Usage.Trouble
 	}

@@ -60,6 +60,7 @@ func (n *node) facts() alert.Facts {
 		Leaderless: !led, OtherTree: n.replica.Differs() != nil || n.cluster.Leases.Disputed(), Clock: plane.Clock.Alarm(),
 		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(), Anchor: n.vault.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
+	f.AddressConflict = n.addressConflict()
 	f.RefusedLeader = n.cluster.Usurped() != nil
 	f.Shares = n.vault.Seal.SharesTrouble()
 	f.Summarised = n.usage.Summarised()

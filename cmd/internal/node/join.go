@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,8 @@ const MaxJoinToken = 16 << 10
 type Joined struct {
 	Fingerprint fsm.Fingerprint // of the node's keys, which custodians compare
 	MadePIN     bool            // the PIN file was created; this is also set after an error
+	// Warning says why the node cannot catch up yet; empty if nothing is in its way.
+	Warning string
 	// Saved has the lost nodes' settings. It is nil unless the cluster was restored recently.
 	Saved *savedsettings.Record
 }
@@ -62,6 +65,7 @@ func Join(ctx context.Context, cfg config.Config, t members.JoinToken) (joined J
 	if err != nil {
 		return joined, err
 	}
+	joined.Warning = m.AddressConflict()
 	joined.Saved = savedsettings.Parse(m.SavedSettings)
 	return joined, datadir.SaveMembership(cfg.DataDir, m)
 }
@@ -114,6 +118,9 @@ func (n *node) redeem(ctx context.Context, t members.JoinToken) (members.Members
 	if err == nil {
 		m.Seed, err = datadir.NewSeed(n.cfg.DataDir, n.token, m.Level)
 	}
+	if conflict := m.AddressConflict(); conflict != "" {
+		n.log.Warn("another member has this node's address", "detail", conflict)
+	}
 	if saved := savedsettings.Parse(m.SavedSettings); err == nil && saved != nil {
 		if review := saved.Review(n.cfg, ""); review.Node == "" || len(review.Left) > 0 {
 			n.log.Warn("the cluster was restored: check this node's settings", "detail", review.String())
@@ -121,6 +128,23 @@ func (n *node) redeem(ctx context.Context, t members.JoinToken) (members.Members
 		err = saved.Keep(n.cfg.DataDir) // the next node may join through this one
 	}
 	return m, err
+}
+
+// addressConflict is that of the node's join, until the node has received the log up to its admission.
+func (n *node) addressConflict() string {
+	if m := n.written.Load(); m != nil && n.replica.Applied() < m.Index {
+		return m.AddressConflict()
+	}
+	return ""
+}
+
+// leaderless says why this node has no leader; empty if it has one.
+func (n *node) leaderless(ctx context.Context) string {
+	why := n.vault.Members.Leaderless(ctx)
+	if why == "" {
+		return ""
+	}
+	return cmp.Or(n.addressConflict(), why)
 }
 
 // askToJoin goes round the addresses of the token until one node gives an answer.

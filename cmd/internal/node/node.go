@@ -310,6 +310,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, datadir.RestartFile), SealBoot: n.boot, Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
 		InconsistentFile: filepath.Join(n.cfg.DataDir, datadir.InconsistentFile),
 	}
+	cfg.Admitted = n.membership.Index
 	cfg.Erase, cfg.Erased = n.erase, n.erased
 	n.archiver, cfg.LogsTrouble = n.newArchiver(), n.logsTrouble
 	if n.cfg.Backup.Wanted() {
@@ -379,7 +380,7 @@ func (n *node) openHealth(context.Context) error {
 		return err
 	}
 	limited := netutil.LimitListener(l, n.descriptors.Share(descriptors.Local))
-	n.health = nodesocket.New(limited, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.vault.Members.Leaderless)
+	n.health = nodesocket.New(limited, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.leaderless)
 	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.Logs = n.logsTrouble
 	program, _ := os.Executable() // if it is unknown, only deleted files are noticed

@@ -52,6 +52,7 @@ type world struct {
 	backups map[fsm.NodeID]config.Backup
 	archive map[fsm.NodeID]config.Archive
 	places  map[fsm.NodeID]string // datacenters; "dc1" where none is given
+	hosts   map[fsm.NodeID]string // of nodes that run on the host of another name
 	witness fsm.NodeID
 	level   uint32 // the feature level at which the cluster is founded; 0: the newest
 
@@ -141,10 +142,11 @@ func (w *world) config(id fsm.NodeID) config.Config {
 	if !copied {
 		dir = filepath.Join(w.dir, name)
 	}
+	host := cmp.Or(w.hosts[id], name)
 	return config.Config{
 		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal, Network: network,
-		API:     config.API{Bind: name + ":2", Advertise: name + ":2", Names: w.apiNames},
-		Cluster: config.Endpoint{Bind: name + ":1", Advertise: name + ":1"},
+		API:     config.API{Bind: host + ":2", Advertise: host + ":2", Names: w.apiNames},
+		Cluster: config.Endpoint{Bind: host + ":1", Advertise: host + ":1"},
 		Backup:  w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
 }
@@ -219,7 +221,7 @@ func (w *world) atLevel(founding []byte) []byte {
 // start begins a life of a node, on the storage of the one before.
 func (w *world) start(id fsm.NodeID) *process {
 	w.t.Helper()
-	return w.startOn(id, w.net.Host(string(id)))
+	return w.startOn(id, w.net.Host(cmp.Or(w.hosts[id], string(id))))
 }
 
 func (w *world) startOn(id fsm.NodeID, host *clustertest.Host) *process {

@@ -30,6 +30,7 @@ type Facts struct {
 	Summary
 
 	Leaderless, Sealed, OtherTree bool
+	AddressConflict               string   // why a new node has no leader, if another member has its address
 	Gone                          []string // members that gossip does not hear
 	Outage                        string   // why no node uses keys
 	Disk, UsageLog, Logs, Anchor  string   // what status says of them
@@ -181,7 +182,9 @@ var Rules = []Rule{
 		Why: "nothing can be signed or decrypted", Next: "conclave status", what: func(f Facts) string { return f.Outage }},
 	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
 		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
-		what: func(f Facts) string { return when(f.Leaderless, "the node reaches no leader") }},
+		what: func(f Facts) string {
+			return when(f.Leaderless, cmp.Or(f.AddressConflict, "the node reaches no leader"))
+		}},
 	{Name: NodeGone, Severity: Warning, Cluster: true, hold: time.Minute, Why: "the cluster stops when half of its voters are gone", Next: "conclave status",
 		what: func(f Facts) string { return gone(f.Gone) }},
 	{Name: "node-sealed", Severity: Critical, hold: 5 * time.Minute,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
@@ -59,6 +60,19 @@ func (m Membership) Key() []byte {
 		return nil
 	}
 	return m.Members[i].Key
+}
+
+// AddressConflict names the member whose cluster address this node had when it joined; empty if there was none. Raft allows one server
+// for each address, so the leader sends this node nothing until that member has been removed or has moved.
+func (m Membership) AddressConflict() string {
+	own := slices.IndexFunc(m.Members, func(n Introduction) bool { return n.ID == m.Node })
+	for i, other := range m.Members {
+		if own >= 0 && i != own && other.Addr == m.Members[own].Addr {
+			return fmt.Sprintf("node %s joined at the cluster address of member %s, and cannot catch up while that member has it; "+
+				"if %[2]s is permanently lost, run: %s", m.Node, other.ID, suggest.Command("conclave node remove %s", other.ID))
+		}
+	}
+	return ""
 }
 
 // gossipKeySize selects AES-256 in gossip.

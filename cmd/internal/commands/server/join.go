@@ -68,6 +68,9 @@ func join(cmd *cobra.Command, env *cli.Env, settings *draftFlags, withSettings b
 		return settings.discard(err)
 	}
 	settings.announce(cmd, cfg)
+	if joined.Warning != "" {
+		env.Say("warning: %s", joined.Warning)
+	}
 	switch {
 	case joined.Saved != nil && withSettings:
 		cmd.PrintErrln(joined.Saved.Review(cfg, settings.path()))
