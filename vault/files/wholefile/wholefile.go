@@ -52,7 +52,8 @@ var ErrForeignLink = errors.New("root does not follow it")
 // ErrBusy: another process is writing the file.
 var ErrBusy = errors.New("another process is writing it; try again")
 
-// openDraft makes a file's draft for this process alone: whoever holds its lock is writing. One that is there is never written to, because somebody else may have made it, and read it.
+// openDraft makes a file's draft for this process alone: whoever holds its lock is writing. One that is there is never written to,
+// because somebody else may have made it, and read it.
 func openDraft(file entry, mode os.FileMode) (*os.File, error) {
 	if err := dropDraft(file); err != nil {
 		return nil, err
