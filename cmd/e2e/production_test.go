@@ -45,7 +45,13 @@ func newProductionSite(t *testing.T) *productionSite {
 	s.newSite = &newSite{ownCluster: unplanned(t), t: t, desk: newSitter(t)}
 	s.admin = s.admin.with("HOME", s.desk.dir)
 	s.admin.dir = s.desk.dir
-	s.accepted = []string{"memory", "clock", "alerts"} // a slow or full disk raises an alert
+	s.accepted = []string{"memory", "clock", "alerts"}    // a slow or full disk raises an alert
+	s.accepted = append(s.accepted, "archive", "backups") // see lacksOnlyASecondDisk
+	var data unix.Statfs_t
+	s.desk.must(unix.Statfs(s.dir, &data))
+	if data.Type == unix.TMPFS_MAGIC {
+		s.accepted = append(s.accepted, "data-directory")
+	}
 	_, noTPM := exec.LookPath("swtpm")
 	if noTPM != nil {
 		s.accepted = append(s.accepted, "key-protection")
@@ -201,8 +207,37 @@ func (s *productionSite) lacks(names ...string) {
 	})
 }
 
+// lacksOnlyASecondDisk waits until doctor's only objection to the backups and the archives is that the test keeps them in memory.
+// A test cannot count on a second disk. Doctor looks at the storage last, so this shows that the rest of both requirements is met.
+func (s *productionSite) lacksOnlyASecondDisk() {
+	s.t.Helper()
+	eventually(s.t, 2*time.Minute, "every node saves backups and has an archive", func() error {
+		var report struct {
+			Checks []struct{ Name, Status, Found string }
+		}
+		o := s.admin.run(s.t, "doctor", "--production", "-o", "json")
+		if err := json.Unmarshal([]byte(o.out), &report); err != nil {
+			return fmt.Errorf("%w: %s", err, o)
+		}
+		var inMemory []string
+		for _, c := range report.Checks {
+			if c.Status == "missing" && strings.Count(c.Found, " is in memory") == len(s.nodes) {
+				inMemory = append(inMemory, c.Name)
+			}
+		}
+		if !slices.Equal(inMemory, []string{"archive", "backups"}) {
+			return fmt.Errorf("%s", o)
+		}
+		return nil
+	})
+}
+
 // checkBesideThePage shows what the page's own commands cannot: a key in the default class, and callers who may see less.
 func (s *productionSite) checkBesideThePage(app caller) {
+	s.desk.must(os.Chmod(s.nodes[1].data(), 0o777))
+	s.lacks("data-directory")
+	s.desk.must(os.Chmod(s.nodes[1].data(), 0o700))
+
 	s.admin.ok(s.t, "key", "create", "forgotten", "--algorithm", "aes-256-gcm")
 	s.lacks("classes", "approvals")
 	s.admin.ok(s.t, "key", "set-class", "forgotten", "stored")
@@ -252,6 +287,7 @@ func (s *productionSite) setUp(addOthers func()) {
 	s.do("tar -c")
 
 	s.do("--name ben")
+	s.lacks("administrators") // the first administrator has Ben's key
 	s.ben = s.admin.with("HOME", t.TempDir())
 	for _, text := range []string{"context add", "--revoke-others"} {
 		command, _ := s.take(text)
@@ -280,6 +316,7 @@ func TestTheProductionPage(t *testing.T) {
 	s.app.input([]byte("hello")).ok(t, "sign", "payments/eu")
 	s.ben.refuses(t, 5, "approv", "grant", "app", "user", "forgotten")
 
+	s.lacksOnlyASecondDisk()
 	doctor, _ := s.take("doctor --production")
 	eventually(t, 2*time.Minute, "nothing is left, and the chat has heard of Ben's request", func() error {
 		o := s.admin.run(t, append(manualtest.Split(doctor), "--accept", strings.Join(s.accepted, ","))...)

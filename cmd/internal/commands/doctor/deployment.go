@@ -19,8 +19,9 @@ type deployment struct {
 	roster       *vaultpb.Roster        // nil before the first ceremony
 	certificates []*vaultpb.Certificate // those that are valid now
 	rules        []*vaultpb.ApprovalRule
-	emulated     []string // nodes with a PKCS #11 token that does not count as hardware, such as SoftHSM
-	unlimited    []string // some of the keys whose class lets old versions stay active forever
+	members      []*vaultpb.Membership // of all groups
+	emulated     []string              // nodes with a PKCS #11 token that does not count as hardware, such as SoftHSM
+	unlimited    []string              // some of the keys whose class lets old versions stay active forever
 }
 
 const (
@@ -67,6 +68,11 @@ func readDeployment(ctx context.Context, c *client.Client) (d deployment, err er
 		return d, fmt.Errorf("listing approval rules: %w", err)
 	}
 	d.rules = rules.GetItems()
+	groups, err := c.ListGroups(ctx, &vaultpb.ListGroupsRequest{})
+	if err != nil {
+		return d, fmt.Errorf("listing groups: %w", err)
+	}
+	d.members = groups.GetItems()
 	d.unlimited, err = unlimitedKeys(ctx, c)
 	return d, err
 }
@@ -77,6 +83,31 @@ func (d *deployment) addCertificates(all []*vaultpb.Certificate) {
 			d.certificates = append(d.certificates, c)
 		}
 	}
+}
+
+// hasIssuedKey reports whether a holder has a valid certificate that another administrator issued to them.
+// That administrator may have generated its key, and the cluster does not record whether they did.
+func (d deployment) hasIssuedKey(holder fsm.Who) bool {
+	return slices.ContainsFunc(d.certificates, func(c *vaultpb.Certificate) bool {
+		issuer := fsm.Actor(c.GetIssuedBy())
+		byAdministrator := issuer.Role() == fsm.RoleAdministrator || issuer.Role() == fsm.RoleForeign
+		if !byAdministrator || c.GetOrigin() != "" || fsm.WhoOf(issuer) == holder {
+			return false
+		}
+		who, err := fsm.ParseWho(c.GetRole() + "/" + c.GetName())
+		return err == nil && who == holder
+	})
+}
+
+// doubtfulApprovers returns the members of a rule's groups as whom an administrator may be able to approve.
+func (d deployment) doubtfulApprovers(r *vaultpb.ApprovalRule) (holders []string) {
+	for _, m := range d.members {
+		if m.GetApproves() && slices.Contains(r.GetGroups(), m.GetGroup()) && d.hasIssuedKey(fsm.Who(m.GetWho())) {
+			holders = append(holders, m.GetWho())
+		}
+	}
+	slices.Sort(holders)
+	return slices.Compact(holders)
 }
 
 // unlimitedKeys returns up to exampleKeys names. It leaves out kinds such as CAs, wallets and secrets, which a period would only stop.

@@ -76,20 +76,24 @@ func (f finding) withNext(next string) finding {
 
 func (f finding) open() bool { return f.State == stateMissing || f.State == stateUnseen }
 
-const unseenAdvice = "the node is down, is older than release 0.6, waits for a mount, or cannot find this out; " +
-	"on its machine: conclave doctor --config FILE"
+const unseenAdvice = "the node is down, runs an older release, waits for a mount, or cannot find this out; " +
+	"check it yourself, beginning on its machine with: conclave doctor --config FILE"
 
 // outOfSight is what leaves no trace in the cluster, and so has no effect on the exit code.
 var outOfSight = []string{
 	"A restore has been rehearsed with the current shares: conclave help backup",
 	"A backup, the PINs, the log keys and a checkpoint are kept at a site without nodes.",
 	"Each custodian has copies of their identity file.",
+	"Administrators, approvers and custodians are different people, and nobody else has their keys.",
+	"The nodes are separate machines in the datacenters that they name, and each TPM or HSM is real hardware.",
+	"The destination of backup.command or archive.write, or a network share, is on another machine and keeps the files.",
+	"No copy of a PIN is on a data disk, and a systemd credential with a PIN is encrypted with the TPM.",
 	"A daily job renews each certificate: conclave help renewal",
 	"Alerts reach a person, and something outside the cluster checks its health.",
 	"Clocks are synchronised, and core dumps are off. On each node: conclave doctor --config FILE",
 	"No node is paused or cloned, and none shares its PKCS #11 token.",
 	"A firewall admits only nodes to the cluster and gossip ports, and only clients to the others.",
-	"You expect every administrator that is listed, and accept each class's revocation delay.",
+	"You expect every administrator that is listed, and accept each class's periods and revocation delay.",
 }
 
 // readiness is the report of doctor --production.

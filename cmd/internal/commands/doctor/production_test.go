@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -40,7 +41,10 @@ func ready(t *testing.T) *deployment {
 			Hsm:    protection.SoftModel("TPM 2.0"),
 			Backup: &vaultpb.BackupStatus{At: timestamppb.New(d.now), Every: durationpb.New(time.Hour)},
 		}
-		for _, r := range healthy(t).self() {
+		c := healthy(t)
+		c.cfg.Backup = config.Backup{Every: time.Hour, Directory: t.TempDir()}
+		c.cfg.Archive.Directory = t.TempDir()
+		for _, r := range c.self() {
 			n.HostChecks = append(n.HostChecks, &vaultpb.HostCheck{Name: r.Name, Status: string(OK), Found: r.Name})
 		}
 		d.status.Nodes = append(d.status.Nodes, n)
@@ -52,6 +56,25 @@ func ready(t *testing.T) *deployment {
 		d.rules = append(d.rules, &vaultpb.ApprovalRule{Operation: operation, Quorum: 2, Approvers: 3})
 	}
 	return d
+}
+
+const byAda = "spiffe://c1/administrator/ada"
+
+// appointOfficers lets a group approve. Ada has issued every member's certificate, and all but the first few have replaced it.
+func (d *deployment) appointOfficers(count, unreplaced int) {
+	for i := range count {
+		c := d.issued("user", fmt.Sprint("o", i), 90)
+		c.IssuedBy = byAda
+		if i >= unreplaced {
+			c.Origin = "1"
+		}
+		d.certificates = append(d.certificates, c)
+		d.members = append(d.members, &vaultpb.Membership{Group: "officers", Who: c.Name, Approves: true})
+	}
+	for _, r := range d.rules {
+		r.Groups = []string{"officers"}
+		r.Approvers = uint32(count)
+	}
 }
 
 func (r readiness) named(name string) finding {
@@ -88,12 +111,14 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 			n.Hsm = protection.SoftModel("")
 			n.Seal = "persistent"
 		})},
+		{"data-directory", "n3: data storage", last(warns(dataStorageName))},
 		{"pin", "n3: PIN", last(warns("PIN"))},
 		{"memory", "n3: swap", last(warns("swap"))},
 		{"memory", "n3: memory lock", last(warns("memory lock"))},
 		{"clock", "n3: suspend", last(warns("suspend"))},
 		{"clock", "n3: clock source", last(warns("clock source"))},
 		{"archive", "n3: archive", last(warns("archive"))},
+		{"archive", "n3: archive storage", last(warns(archiveStorageName))},
 		{"archive", "cut: n3", last(func(n node) { n.AnchorTrouble = "cut" })},
 		{"receivers", "n3: receivers", last(warns("receivers"))},
 		{"receivers", "behind: n3", last(func(n node) { n.SyslogTrouble = "behind" })},
@@ -104,6 +129,7 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 		{"custodians", "alone", func(d *deployment) { d.roster.Threshold = 1 }},
 		{"custodians", "all 3", func(d *deployment) { d.roster.Threshold = 3 }},
 		{"backups", "n1, n2, n3: backups", every(warns("backups"))},
+		{"backups", "n1, n2, n3: backup storage", every(warns(backupStorageName))},
 		{"backups", "none yet", every(func(n node) { n.Backup.At = nil })},
 		{"backups", "disk full", every(func(n node) { n.Backup.Error = "disk full" })},
 		{"administrators", "certificate: ada", func(d *deployment) {
@@ -112,6 +138,7 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 			d.certificates = nil
 			d.addCertificates(all)
 		}},
+		{"administrators", "the key of ben", func(d *deployment) { d.certificates[1].IssuedBy = byAda }},
 		{"renewal", "for user/app", func(d *deployment) {
 			d.certificates = append(d.certificates, d.issued("user", "app", 20), d.issued("administrator", "ada", 1))
 		}},
@@ -119,6 +146,8 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 		{"approvals", "can: grant", func(d *deployment) { d.rules = d.rules[:2] }},
 		{"approvals", "can: destroy", func(d *deployment) { d.rules[0].Class = "root" }},
 		{"approvals", "none to spare", func(d *deployment) { d.rules[1].Approvers = 2 }},
+		{"approvals", "the key of o0", func(d *deployment) { d.appointOfficers(3, 1) }},
+		{"approvals", "the key of o0, o1", func(d *deployment) { d.appointOfficers(5, 2) }},
 		{"alerts", "node-gone", func(d *deployment) { d.status.Alerts = []*vaultpb.Alert{{Name: "node-gone"}} }},
 	} {
 		tested[c.name] = true
@@ -151,8 +180,37 @@ func TestANodeThatReportsNothingDoesNotPass(t *testing.T) {
 		}
 	}
 	d.status.Nodes[0].Standing = "witness"
-	if r := assess(*d, []string{"clock"}); !r.OK {
-		t.Errorf("a witness needs only its clock:\n%s", r.text())
+	if r := assess(*d, []string{"clock", "data-directory"}); !r.OK {
+		t.Errorf("a witness needs only its clock and its data directory:\n%s", r.text())
+	}
+}
+
+func TestANodeThatDoesNotReportItsStorageDoesNotPass(t *testing.T) {
+	d := ready(t)
+	for _, n := range d.status.Nodes {
+		n.HostChecks = slices.DeleteFunc(n.HostChecks, func(c *vaultpb.HostCheck) bool { return strings.HasSuffix(c.Name, " storage") })
+	}
+	r := assess(*d, nil)
+	for _, name := range []string{"data-directory", "pin", "archive", "backups"} {
+		if f := r.named(name); f.State != stateUnseen {
+			t.Errorf("%+v", f)
+		}
+	}
+}
+
+func TestAHolderCountsOnceTheIssuedCertificateIsRevoked(t *testing.T) {
+	d := ready(t)
+	d.appointOfficers(4, 1)
+	d.certificates[1].IssuedBy = byAda
+	d.certificates[1].Origin = "1"
+	if r := assess(*d, nil); !r.OK {
+		t.Error(r.text())
+	}
+	original := d.issued("administrator", "ben", 40)
+	original.IssuedBy = byAda
+	d.certificates = append(d.certificates, original)
+	if f := d.administrators(); f.State != stateMissing {
+		t.Errorf("a renewal that leaves the issued certificate valid: %+v", f)
 	}
 }
 

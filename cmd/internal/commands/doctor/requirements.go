@@ -30,6 +30,8 @@ const restartNode = ", then: conclave node can-restart NODE, and on its machine:
 var requirements = []requirement{
 	{"nodes", deployment.nodes, "start or admit the nodes that conclave status names, or add one: conclave node token NAME"},
 	{"datacenters", deployment.datacenters, "spread the voters over three sites, and set datacenter on each node" + restartNode},
+	{"data-directory", deployment.dataDirectory, "keep data_dir on a local disk, with mode 0700, in a directory that others cannot write; " +
+		"for details, on the node: conclave doctor --config FILE"},
 	{"key-protection", deployment.keyProtection, "give all nodes a hardware HSM (conclave help devices), or on each " +
 		"set hsm.soft.sealed_by, restart it, and run: conclave hsm seal --config FILE"},
 	{"seal-mode", deployment.sealMode, "set seal on those nodes (conclave help device-boundary)" + restartNode},
@@ -85,6 +87,10 @@ func (d deployment) datacenters() finding {
 	return met("%s", found)
 }
 
+func (d deployment) dataDirectory() finding {
+	return onEvery(d.status.GetNodes(), "every node's is private, and on a local file system", dataStorageName)
+}
+
 func (d deployment) keyProtection() finding {
 	has := func(level protection.Level) bool {
 		return slices.ContainsFunc(d.holders(), func(n *vaultpb.NodeStatus) bool { return protection.Of(n.GetHsm()) == level })
@@ -120,7 +126,7 @@ func (d deployment) sealMode() finding {
 }
 
 func (d deployment) pin() finding {
-	return onEvery(d.holders(), "no single disk is enough to open a token", "PIN")
+	return onEvery(d.holders(), "no single disk is enough to open a token", "PIN", pinStorageName)
 }
 
 func (d deployment) memory() finding {
@@ -136,7 +142,10 @@ func (d deployment) archive() finding {
 	if found, count := describe(d.holders(), trouble); count > 0 {
 		return missing("%s", found).withNext("conclave status")
 	}
-	return onEvery(d.holders(), "every node archives its logs off its data disk", "archive")
+	if f := onEvery(d.holders(), "", "archive"); f.open() {
+		return f
+	}
+	return onEvery(d.holders(), "every node archives its logs off its data disk, or with a command", archiveStorageName)
 }
 
 func (d deployment) receivers() finding {
@@ -175,18 +184,28 @@ func (d deployment) custodians() finding {
 // backups needs only one node, because every backup has the whole cluster.
 func (d deployment) backups() finding {
 	result := onEvery(d.status.GetNodes(), "", backupsName)
+	var saving []*vaultpb.NodeStatus
 	for _, n := range d.status.GetNodes() {
 		if hostCheck(n, backupsName).GetStatus() != string(OK) {
 			continue
 		}
-		if b := n.GetBackup(); b.GetAt() != nil && b.GetError() == "" {
-			return met("node %s saves them off its data disk", n.GetId())
+		if b := n.GetBackup(); b.GetAt() == nil || b.GetError() != "" {
+			why := cmp.Or(b.GetError(), "it has saved none yet; the first follows the first ceremony")
+			result = missing("node %s: %s", n.GetId(), why).withNext("conclave status")
+			continue
 		}
-		why := cmp.Or(n.GetBackup().GetError(), "it has saved none yet; the first follows the first ceremony")
-		result = missing("node %s: %s", n.GetId(), why).withNext("conclave status")
+		if storage := hostCheck(n, backupStorageName); storage.GetStatus() == string(OK) {
+			return met("node %s saves them %s", n.GetId(), storage.GetFound())
+		}
+		saving = append(saving, n)
+	}
+	if len(saving) > 0 {
+		return onEvery(saving, "", backupStorageName)
 	}
 	return result
 }
+
+const replaceIssuedKey = "each of them runs this on their own computer: conclave client-cert renew --revoke-others"
 
 func (d deployment) administrators() finding {
 	names := map[string]bool{}
@@ -199,7 +218,17 @@ func (d deployment) administrators() finding {
 	if len(names) < 2 {
 		return missing("fewer than two have a valid certificate: %s", cmp.Or(list, "none"))
 	}
-	return met("%s", list)
+	doubtful := slices.DeleteFunc(slices.Sorted(maps.Keys(names)), func(name string) bool {
+		return !d.hasIssuedKey(fsm.Who(string(fsm.RoleAdministrator) + "/" + name))
+	})
+	if len(doubtful) == 0 {
+		return met("%s", list)
+	}
+	found := fmt.Sprintf("%s; another administrator may have the key of %s", list, strings.Join(doubtful, ", "))
+	if len(names)-len(doubtful) < 2 {
+		return missing("fewer than two count: %s", found).withNext(replaceIssuedKey)
+	}
+	return met("%s", found)
 }
 
 // renewalOverdue is how close to its expiry a certificate shows that nothing renews it. The packaged timer acts at 45 days.
@@ -237,6 +266,12 @@ func (d deployment) approvals() finding {
 		if r.GetApprovers() <= r.GetQuorum() {
 			return missing("the rule for %s needs %d of %d approvers, so it has none to spare", r.GetOperation(), r.GetQuorum(), r.GetApprovers()).
 				withNext("lower the quorum, or add an approver: conclave group add GROUP NAME")
+		}
+		// Enough other approvers do not help if the doubtful ones make a quorum by themselves.
+		doubtful := d.doubtfulApprovers(r)
+		if quorum := int(r.GetQuorum()); int(r.GetApprovers())-len(doubtful) <= quorum || len(doubtful) >= quorum {
+			return missing("the rule for %s needs %d of %d approvers, and an administrator may have the key of %s",
+				r.GetOperation(), quorum, r.GetApprovers(), strings.Join(doubtful, ", ")).withNext(replaceIssuedKey)
 		}
 		open = slices.DeleteFunc(open, func(operation string) bool { return operation == r.GetOperation() })
 	}

@@ -13,6 +13,14 @@ import (
 // look unreachable.
 const selfCheckTimeout = time.Second
 
+// These name the checks of where a node keeps its files. Nodes of release 0.6 do not report them.
+const (
+	dataStorageName    = "data storage"
+	pinStorageName     = "PIN storage"
+	backupStorageName  = "backup storage"
+	archiveStorageName = "archive storage"
+)
+
 // SelfCheck returns the function with which a running node checks its own machine and settings for doctor --production.
 // The function returns nothing if the checks do not finish in time.
 func SelfCheck(cfg config.Config) func() []members.HostCheck {

@@ -15,8 +15,15 @@ func (c *checkup) self() []Result {
 	if c.cfg.HSM.Type == config.SoftType {
 		lock = c.memoryLock()
 	}
-	return []Result{c.pinLocation(), lock, c.swap(), c.judgeClockSource(true), c.suspended(),
+	results := []Result{c.dataStorage(), c.pinLocation(), c.pinStorage(), lock, c.swap(), c.judgeClockSource(true), c.suspended(),
 		c.backups(), c.archive(), c.remoteReceivers()}
+	if c.cfg.Backup.Wanted() {
+		results = append(results, c.copyStorage(backupStorageName, c.cfg.Backup.Directory))
+	}
+	if c.cfg.Archive.Wanted() {
+		results = append(results, c.copyStorage(archiveStorageName, c.cfg.Archive.Directory))
+	}
+	return results
 }
 
 func (c *checkup) pinLocation() Result {

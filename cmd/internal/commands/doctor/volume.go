@@ -56,13 +56,16 @@ func sharedDisk(h host, a, b string) (disk string, encrypted bool) {
 	return "", false
 }
 
+// unnamedDisk begins the name of a device that the kernel does not list as a block device.
+const unnamedDisk = "device "
+
 // disks are what a device consists of in the end: a partition is a part of a disk, a logical volume one of several. What the kernel does not explain, a
 // tmpfs for one, is a disk of its own.
 func disks(root string, device uint64) (names []string, encrypted bool) {
 	number := fmt.Sprintf("%d:%d", unix.Major(device), unix.Minor(device))
 	dir, err := filepath.EvalSymlinks(filepath.Join(root, "sys/dev/block", number))
 	if err != nil {
-		return []string{"device " + number}, false
+		return []string{unnamedDisk + number}, false
 	}
 	return disksBelow(dir)
 }
