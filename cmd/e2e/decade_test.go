@@ -92,6 +92,7 @@ func TestADecade(t *testing.T) {
 	d.attendToAlerts()
 	d.inspectVersions()
 	d.requireWholeLives()
+	d.lacksOnlyASecondDisk()
 	d.admin.ok(t, append(d.page.Args("doctor --production"), "--accept", strings.Join(d.accepted, ","))...)
 	d.requireOneHistory()
 }
@@ -301,6 +302,7 @@ func (d *decade) requireOneHistory() {
 		}
 		return nil
 	})
+	d.admin.ok(d.t, "log", "checkpoint", "--from", "first.note", "--timeout", "3m") // its signer has been replaced
 	d.admin.ok(d.t, "log", "export", "--out", "log.jsonl", "--timeout", "3m")
 	d.tally.log(d.admin.ok(d.t, "log", "verify", "log.jsonl", "--from", "first.note").out)
 }

@@ -58,9 +58,11 @@ func precedesMigration(ctx context.Context, c *client.Client, note string, now p
 	return false
 }
 
-// continuesFormer verifies that the log of a checkpoint continues a checkpoint of release f15aee9. No consistency proof can show
-// that, because the two trees have different leaves, so it verifies an export as it arrives.
-func continuesFormer(e *cli.Env, cmd *cobra.Command, c *client.Client, now *vaultpb.CheckpointReply, from string, trust proof.Trust) error {
+// continuesByExport verifies that the log of a checkpoint continues an earlier one, by verifying an export as it arrives. It serves
+// where a consistency proof is not enough: the tree of release f15aee9 has different leaves, and only the log has former nodes' keys.
+func continuesByExport(
+	e *cli.Env, cmd *cobra.Command, c *client.Client, now *vaultpb.CheckpointReply, from string, trust proof.Trust,
+) error {
 	r, w := io.Pipe()
 	exported := make(chan error, 1)
 	go func() {

@@ -326,18 +326,14 @@ func checkpoint(e *cli.Env, cmd *cobra.Command, c *client.Client, from, keysFile
 		return first, now, err
 	}
 	if precedesMigration(cmd.Context(), c, from, now) {
-		return first, now, continuesFormer(e, cmd, c, first, from, trust)
+		return first, now, continuesByExport(e, cmd, c, first, from, trust)
 	}
 	old, _, err := proof.Open(from, slices.Concat(keys, trust.Keys))
+	if errors.Is(err, proof.ErrSignature) { // its node may have left, and another may have that name now
+		return first, now, explainUnknownSigner(continuesByExport(e, cmd, c, first, from, trust), first.GetFloor())
+	}
 	if err != nil {
-		next := ""
-		if errors.Is(err, proof.ErrSignature) { // the log itself names the keys of nodes that have left
-			next = "conclave log export --out log.jsonl, then conclave log verify log.jsonl --from FILE"
-		}
-		if next != "" && first.GetFloor() != nil {
-			next = proof.InArchive
-		}
-		return nil, now, cli.BadArgument(fmt.Sprintf("the earlier checkpoint: %v", err), next)
+		return nil, now, cli.BadArgument(fmt.Sprintf("the earlier checkpoint: %v", err), "")
 	}
 	if old.Size == 0 {
 		return first, now, nil // everything continues the empty log
@@ -350,6 +346,19 @@ func checkpoint(e *cli.Env, cmd *cobra.Command, c *client.Client, from, keysFile
 		return nil, now, err
 	}
 	return reply, now, continues(old, now, reply.GetConsistency())
+}
+
+// explainUnknownSigner words the result of looking for an earlier checkpoint's signer in the log. A log whose beginning is archived
+// lacks the keys of the first nodes, so it cannot show that a checkpoint is forged.
+func explainUnknownSigner(err error, floor *vaultpb.LogFloor) error {
+	switch {
+	case !errors.Is(err, proof.ErrSignature) && !errors.Is(err, proof.ErrArchived):
+		return err
+	case floor != nil:
+		return cli.BadArgument(fmt.Sprintf("the earlier checkpoint: no current node signed it, and the events before leaf %d, "+
+			"which may have its signer's key, are only in the archives", floor.GetLeaf()), proof.InArchive)
+	}
+	return cli.BadArgument(err.Error(), "")
 }
 
 // continues checks a consistency proof.
