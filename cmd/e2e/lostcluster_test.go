@@ -111,6 +111,7 @@ func TestAllIsLost(t *testing.T) {
 	c.asOnThePages(t)
 	c.admin.ok(t, "key", "create", "stolen", "--algorithm", c.signer())
 	c.admin.ok(t, "key", "create", "texts", "--algorithm", "aes-256-gcm")
+	c.admin.ok(t, "log", "checkpoint", "--out", "first.note")
 	saves, kept := c.nodes[1], filepath.Join(c.dir, "backups")
 	if err := os.Mkdir(kept, 0o700); err != nil {
 		t.Fatal(err)
@@ -168,6 +169,10 @@ func TestAllIsLost(t *testing.T) {
 		}
 	}
 	g.signs(8)
+	c.admin.ok(t, "log", "verify", "--from", "first.note") // another machine now has its signer's name
+	altered := strings.Replace(string(read(t, filepath.Join(c.admin.dir, "first.note"))), "/lifecycle-log\n", "/lifecycle-log\n1", 1)
+	g.operator.must(os.WriteFile(filepath.Join(c.admin.dir, "altered.note"), []byte(altered), 0o600))
+	c.admin.refuses(t, 2, "the earlier checkpoint", "log", "verify", "--from", "altered.note")
 	if state := c.admin.field(t, "versions.0.state", "key", "show", "stolen"); state != "compromised" {
 		t.Errorf("the stolen key is %s", state)
 	}
