@@ -234,9 +234,10 @@ func (s *productionSite) lacksOnlyASecondDisk() {
 
 // checkBesideThePage shows what the page's own commands cannot: a key in the default class, and callers who may see less.
 func (s *productionSite) checkBesideThePage(app caller) {
-	s.desk.must(os.Chmod(s.nodes[1].data(), 0o777))
+	data := filepath.Join(s.nodes[1].dir, "node-data")
+	s.desk.must(os.Chmod(data, 0o777))
 	s.lacks("data-directory")
-	s.desk.must(os.Chmod(s.nodes[1].data(), 0o700))
+	s.desk.must(os.Chmod(data, 0o700))
 
 	s.admin.ok(s.t, "key", "create", "forgotten", "--algorithm", "aes-256-gcm")
 	s.lacks("classes", "approvals")
