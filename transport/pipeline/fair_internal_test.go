@@ -233,7 +233,11 @@ func TestASearchTakesFromTheShare(t *testing.T) {
 	for _, batched := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &door{rates: newRates("n1", 1, nil, everybody), observer: counting(), known: everybody}
-			from := &visitor{who: policy.Principal{ID: fsm.ActorOf("c", fsm.RoleUser, "bob")}}
+			from := &visitor{
+				who:   policy.Principal{ID: fsm.ActorOf("c", fsm.RoleUser, "bob")},
+				until: time.Now().Add(time.Hour),
+				clock: func() (time.Time, bool) { return time.Now(), true },
+			}
 			begun := time.Now()
 			err := d.answer(t.Context(), request{visitor: from}, func(ctx context.Context) (err error) {
 				if batched {

@@ -1,14 +1,14 @@
 package node
 
 import (
-	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
@@ -48,38 +48,38 @@ func TestANewNodeAtADeadMembersAddressNamesIt(t *testing.T) {
 	})
 }
 
-func TestAPredecessorsAnchorsAreNotLostRecords(t *testing.T) {
+// TestAnchorsCountFromTheAdmissionOn: the same short log is a loss only in a state that has this machine as a member.
+func TestAnchorsCountFromTheAdmissionOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
-		first := w.unsealed(3)
-		w.create(first, "a", hsm.Ed25519)
+		w.persistent = true
+		w.create(w.unsealed(3), "a", hsm.Ed25519)
+		w.anchored("n3")
+		files, err := filepath.Glob(filepath.Join(w.config("n3").DataDir, datadir.UsageDir, "*.seg"))
+		w.must(err)
+		early, err := os.Stat(files[0])
+		w.must(err)
 		w.within(waitTime, "n3 signs", func() bool { return w.signs(w.node("n3"), "a") })
 		w.anchored("n3")
-		for i := range 200 { // more than the batches in which a new node gets the log
-			w.create(first, fsm.KeyName(fmt.Sprint("k", i)), hsm.Ed25519)
-		}
-		w.must(w.reorder(w.ctx(), first, "n3", members.NodeRemove))
 		w.stop("n3")
-		delete(w.storage, "n3")
-		w.copied["n3"] = filepath.Join(w.dir, "second n3")
-		var replayed atomic.Bool
-		w.alter = func(p *process, cfg *vault.Config) {
-			cfg.Replica.OnPublish(func(s *fsm.State) {
-				if n, _ := s.Node("n3"); n.Anchor.Next > 0 && s.Applied() < p.membership.Index {
-					replayed.Store(true)
-					if said := p.vault.AnchorTrouble(); said != "" {
-						t.Errorf("at index %d, the new machine says: %s", s.Applied(), said)
-					}
+		w.must(os.Truncate(files[0], early.Size()))
+		for _, later := range []uint64{1000, 0} {
+			anchored := w.anchorOf("n3").Index
+			w.alter = func(p *process, cfg *vault.Config) {
+				if cfg.Admitted == 0 || cfg.Admitted != p.membership.Index {
+					t.Errorf("the node joined at index %d, and its vault was told %d", p.membership.Index, cfg.Admitted)
 				}
-			})
-		}
-		w.join("n3", first)
-		w.serving(3)
-		if !replayed.Load() {
-			t.Error("the new machine never saw its predecessor's anchor, so this shows nothing")
+				cfg.Admitted += later
+			}
+			p := w.start("n3")
+			w.within(waitTime, "n3 has the anchor", func() bool { return p.replica.Applied() >= anchored })
+			if said := p.vault.AnchorTrouble(); (said == "") != (later > 0) {
+				t.Errorf("admitted %d entries later, it says %q", later, said)
+			}
+			w.stop("n3")
 		}
 	})
 }
