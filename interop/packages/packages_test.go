@@ -101,13 +101,29 @@ var unknownKey = map[string]string{
 	"rpm": "NOKEY", "apt": "NO_PUBKEY", "gpgv": "No public key", "gpg": "No public key", "sqv": "Missing key",
 }
 
-func newVerifier(t *testing.T, c *rig.Cluster, keyring string) *rig.Shell {
+// verifier is a machine whose clock is ahead by $AHEAD.
+type verifier struct{ *rig.Shell }
+
+// ahead uses the faketime command, which removes the library's shared memory. With LD_PRELOAD alone, processes leave theirs
+// behind, and a later one with the same id fails.
+func ahead(script string) string {
+	return "faketime -f \"$AHEAD\" bash -e -o pipefail -c \"$(cat <<'SCRIPT'\n" + script + "\nSCRIPT\n)\""
+}
+
+func (v verifier) Run(t *testing.T, script string) string { return v.Shell.Run(t, ahead(script)) }
+func (v verifier) Try(script string) (string, error)      { return v.Shell.Try(ahead(script)) }
+
+func (v verifier) Refuses(t *testing.T, script string) string {
+	return v.Shell.Refuses(t, ahead(script))
+}
+
+func newVerifier(t *testing.T, c *rig.Cluster, keyring string) verifier {
 	t.Helper()
 	s := rig.NewShell(t)
 	s.Run(t, fmt.Sprintf("export FROM=%s KEYRING=file://%[1]s/%s\n%s\n%s", c.Dir, keyring, privateRPM, privateAPT))
 	s.Run(t, `echo "deb [signed-by=$HOME/etc/apt/keyrings/example.asc] file:$FROM/repo ./" >etc/apt/sources.list.d/example.list
-		export LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketime.so.1) FAKETIME=+1h`)
-	return s
+		export AHEAD=+1h`)
+	return verifier{s}
 }
 
 // TestVerifiersFollowAScheduledSwitch takes each day's steps in the worst order: a release is signed and judged, then the verifiers
@@ -122,9 +138,9 @@ func TestVerifiersFollowAScheduledSwitch(t *testing.T) {
 	publish := page.Take("")
 	job := publish + "\nconclave pgp key release/packages --user-id Example --out control.asc"
 	refresh := page.Take("")
-	ahead, control := newVerifier(t, c, "example.asc"), newVerifier(t, c, "control.asc")
+	informed, control := newVerifier(t, c, "example.asc"), newVerifier(t, c, "control.asc")
 	c.Run(t, job)
-	ahead.Run(t, refresh)
+	informed.Run(t, refresh)
 	control.Run(t, refresh)
 
 	for day := 1; day <= switchDay+1; day++ {
@@ -136,8 +152,8 @@ func TestVerifiersFollowAScheduledSwitch(t *testing.T) {
 			conclave pgp sign release/packages Release --clear --out repo/InRelease
 			conclave pgp sign release/packages Release --out Release.asc
 			test -e first.rpm || cp app.rpm first.rpm`)
-		for _, verifier := range []*rig.Shell{ahead, control} {
-			verifier.Run(t, fmt.Sprintf("export FAKETIME=+%dh", 24*day+1))
+		for _, verifier := range []verifier{informed, control} {
+			verifier.Shell.Run(t, fmt.Sprintf("export AHEAD=+%dh", 24*day+1))
 			refuses := verifier == control && day >= switchDay
 			for name, judge := range judges {
 				_, err := verifier.Try(judge)
@@ -153,7 +169,8 @@ func TestVerifiersFollowAScheduledSwitch(t *testing.T) {
 	// A machine that is installed after the first version's deactivation still accepts that version's packages.
 	c.Run(t, "conclave key deactivate release/packages --version 1 --reason replaced --yes\n"+job)
 	late := newVerifier(t, c, "example.asc")
-	late.Run(t, "export FAKETIME=+7d\n"+refresh+"\n"+checkRPM+"$FROM/first.rpm $FROM/app.rpm")
+	late.Shell.Run(t, "export AHEAD=+7d")
+	late.Run(t, refresh+"\n"+checkRPM+"$FROM/first.rpm $FROM/app.rpm")
 
 	// A suspension empties the keyring, and apt then trusts nothing.
 	late.Run(t, judges["apt"])
