@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -91,6 +92,13 @@ func TestAnAlertPrecedesTheRotationOfASigningKey(t *testing.T) {
 	accept := []*vaultpb.Label{{Name: "rotation", Value: "accepted"}}
 	must(f.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "signer", SetLabels: accept}))
 	expect(61*day, "1")
+
+	end := timestamppb.New(time.Now().Add(40 * day))
+	for _, name := range []string{"signer", "of-others"} {
+		must(f.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: name, DeactivateAt: end}))
+	}
+	expect(9*day, "")
+	expect(11*day, "1") // it has never signed, and its label accepts only rotations
 }
 
 func TestTheAPIWarnsOfAScheduleForAnAddress(t *testing.T) {

@@ -5152,8 +5152,9 @@ type KeyReply struct {
 	// For a compromised key, from ChangeKey or from GetKey with twins: other keys with the same material that still need attention.
 	SamePrivateKey []string `protobuf:"bytes,4,rep,name=same_private_key,json=samePrivateKey,proto3" json:"same_private_key,omitempty"`
 	// From GetKey: versions whose material is compromised under another key name; they no longer protect new data.
-	StolenTwins   []uint32 `protobuf:"varint,5,rep,packed,name=stolen_twins,json=stolenTwins,proto3" json:"stolen_twins,omitempty"`
-	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"` // from ImportKey: nodes that could not try the key
+	StolenTwins []uint32 `protobuf:"varint,5,rep,packed,name=stolen_twins,json=stolenTwins,proto3" json:"stolen_twins,omitempty"`
+	// From ImportKey: nodes that could not try the key. From CreateKey, ImportKey, UpdateKey and SetKeyClass: a date that endangers funds.
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8567,7 +8568,7 @@ type SignRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3,oneof" json:"data,omitempty"` // the message, at most 1 MiB, or its digest; REST requires it even if it is empty
 	Prehashed     bool                   `protobuf:"varint,3,opt,name=prehashed,proto3" json:"prehashed,omitempty"`
-	Scheme        string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`    // empty: the algorithm's default
+	Scheme        string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`    // empty: the algorithm's default; openpgp-self-signature is for conclave pgp key
 	Version       uint32                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // any active version; 0: the primary one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -140,8 +140,8 @@ func keysEnding(all []calendar.Entry) string {
 }
 
 func awsKeysRotating(all []calendar.Entry) string {
-	return count(len(all), "HMAC or signing key of AWS clients is", "HMAC or signing keys of AWS clients are", "about to be rotated") +
-		"; run " + keypin.AcceptCommand("KEY") + " if no client stores its public key or MACs"
+	return count(len(all), "HMAC or signing key of AWS clients is", "HMAC or signing keys of AWS clients are", "about to be rotated or stopped") +
+		"; run " + keypin.AcceptCommand("KEY") + " to accept the rotations, if no client stores its public key or MACs"
 }
 
 // addressesEnding counts keys, because one key can have several dates.
@@ -151,7 +151,8 @@ func addressesEnding(all []calendar.Entry) string {
 		keys[e.Name] = true
 	}
 	return count(len(keys), "secp256k1 key changes or loses", "secp256k1 keys change or lose", "an address"+starting(all[0])) +
-		"; that address may hold funds; run " + keypin.AcceptCommand("KEY") + " to accept the rotations of a key that holds none"
+		"; that address may hold funds; run " + keypin.AcceptCommand("KEY") + " to accept the rotations of a key that holds none" +
+		"; a date that stops the whole key needs another class or date"
 }
 
 // listed describes entries one by one, or only by their names if the text would be too long. If there are too many names, it

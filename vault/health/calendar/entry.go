@@ -45,6 +45,7 @@ const (
 	VersionLimit    Kind = "version-limit"
 	Capacity        Kind = "capacity"
 	AWSRotation     Kind = "aws-rotation"
+	AWSKeyEnd       Kind = "aws-key-end"
 	AddressChange   Kind = "address-change"
 	AddressEnd      Kind = "address-end"
 
@@ -109,7 +110,7 @@ type Entry struct {
 // Key returns the key that the entry is about, or "".
 func (e Entry) Key() fsm.KeyName {
 	switch e.Kind {
-	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, AWSRotation, AddressChange, AddressEnd, Condition:
+	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, AWSRotation, AWSKeyEnd, AddressChange, AddressEnd, Condition:
 		return fsm.KeyName(e.Name)
 	default:
 		return ""

@@ -45,6 +45,7 @@ func (c Calendar) pinned(within time.Duration, add func(Entry)) {
 		if keypin.MayHoldFunds(k.Kind(), k.Algorithm) {
 			c.addressEnds(k, add)
 		}
+		c.awsEnd(k, max(within, Month), add)
 		at, rotates := c.unacceptedRotation(k)
 		if !rotates || at.After(c.Now.Add(max(within, Month))) {
 			continue
@@ -75,6 +76,18 @@ func (c Calendar) addressEnds(k *fsm.Key, add func(Entry)) {
 		if ends && !announced[l.Version] && (l.Final || !acceptsRotation(k)) {
 			announced[l.Version] = true
 			add(c.pinEntry(AddressEnd, k, l.Version, l.At, AddressesEnding))
+		}
+	}
+}
+
+// awsEnd lists the date that stops a signing key of AWS clients, even if it has never signed, because they may have its public key.
+func (c Calendar) awsEnd(k *fsm.Key, within time.Duration, add func(Entry)) {
+	if len(c.awsCredentials) == 0 || !keypin.Signer(k.Kind(), k.Algorithm) {
+		return
+	}
+	for _, l := range c.State.Schedule().Losses(k, c.Now) {
+		if l.Final && l.Within(c.Now, within) && c.pinsOf(k).aws {
+			add(c.pinEntry(AWSKeyEnd, k, l.Version, l.At, AWSKeysRotating))
 		}
 	}
 }

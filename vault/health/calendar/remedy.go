@@ -62,6 +62,7 @@ var fixedCommands = map[Kind]string{
 	VersionLimit:    "conclave help version-limit",
 	Capacity:        "conclave help size-limits",
 	AWSRotation:     keypin.Help,
+	AWSKeyEnd:       keypin.Help,
 	AddressChange:   keypin.Help,
 	AddressEnd:      keypin.Help,
 }

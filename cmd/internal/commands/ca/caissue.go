@@ -99,6 +99,9 @@ func canWrite(out string) error {
 	return cli.NotWritten(out, wholefile.Writable(out))
 }
 
+// WritePublic is writePublic for the commands of other packages.
+func WritePublic(e *cli.Env, path string, data []byte) error { return writePublic(e, path, data) }
+
 // writePublic writes what is no secret, so that servers and verifiers who run as other users can read it.
 func writePublic(e *cli.Env, path string, data []byte) error {
 	if path == cli.StandardStream {

@@ -31,8 +31,9 @@ const maxLine = 19995
 
 // openPGPKey is an OpenPGP key of version 4, the newest that gpgv 2.2 reads.
 //
-// It makes OpenPGP keys and signatures (RFC 4880), armored unless a method says otherwise. It neither reads nor verifies any: gpgv does. The digest that is signed
-// depends on the arguments alone, without a clock or salt, so an approver can compute it from their own copy of a file.
+// It makes OpenPGP keys and signatures (RFC 4880), armored unless a method says otherwise. It neither reads nor verifies any:
+// gpgv does. The digest that is signed depends on the arguments alone, without a clock or salt, so an approver can compute it from
+// their own copy of a file.
 type openPGPKey struct {
 	Public *rsa.PublicKey
 	// Created is part of the fingerprint, so it must be the same each time.

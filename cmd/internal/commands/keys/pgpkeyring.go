@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto"
 	"crypto/rsa"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,8 +19,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // maxKeyring bounds the earlier keyring, in bytes. The certificate of one version has less than 3 KiB.
@@ -55,6 +58,10 @@ func pgpKeyring(e *cli.Env) *cobra.Command {
 				e.Say("version %d is left out: it is deactivated, and --out has no self-signature of it for this user ID", n)
 				continue
 			}
+			if v.state == client.KeyPreActive && kind.Of(err) == kind.KeyState { // the node's hint would have it activated early
+				return kind.New(kind.KeyState, fmt.Sprintf("version %d cannot be published before it signs: its primary version cannot "+
+					"sign, or the node runs release 0.6 or earlier", n), map[string]string{kind.MetaTry: "conclave status"})
+			}
 			if err != nil {
 				return cli.Interrupted(err)
 			}
@@ -68,13 +75,20 @@ func pgpKeyring(e *cli.Env) *cobra.Command {
 		if out == cli.StandardStream && e.Structured() {
 			return e.Print(o.With("armor", string(keyring)))
 		}
-		if err := e.WriteOutput(out, keyring); err != nil || out == cli.StandardStream {
+		if out == cli.StandardStream {
+			return e.WriteOutput(out, keyring)
+		}
+		if err := keepDropped(out, earlier, signaturesIn(keyring)); err != nil {
+			return err
+		}
+		if err := ca.WritePublic(e, out, keyring); err != nil {
 			return err
 		}
 		return e.Print(o.With("out", out))
 	})
 	c.Long = short + ". The versions are those of key public --jwks. Run it daily, and publish the result. Each version signs once: " +
-		"later runs reuse the self-signatures in the file that --out names."
+		"later runs reuse the self-signatures in the file that --out names. Those of versions that leave it, as during a suspension, " +
+		"are kept in a file with the suffix " + droppedSuffix + "."
 	c.Example = "  conclave pgp keyring release/app --user-id 'Example <release@example.com>' --out example.asc"
 	outFlag(c, &out)
 	userIDFlag(c, &userID)
@@ -125,19 +139,54 @@ func (v pgpVersion) certificate(e *cli.Env, cmd *cobra.Command, c *client.Client
 	return k.Export(userID)
 }
 
-// earlierSignatures returns the RSA signatures in the keyring that is about to be replaced, if there is one.
+// droppedSuffix names the file with the self-signatures that have left a keyring, one on each line in hexadecimal. A suspension
+// empties the keyring, and a deactivated version could not sign again afterwards.
+const droppedSuffix = ".signatures"
+
+// earlierSignatures returns the self-signatures of the keyring that is about to be replaced, and those that have left it.
 func earlierSignatures(e *cli.Env, path string) ([][]byte, error) {
 	if path == cli.StandardStream {
 		return nil, nil
 	}
-	// Reading a pipe or a device would block.
-	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
-		return nil, nil
-	}
-	text, err := e.ReadInput(path, maxKeyring, "another file for --out")
+	keyring, err := readIfRegular(e, path)
 	if err != nil {
 		return nil, err
 	}
+	dropped, err := readIfRegular(e, path+droppedSuffix)
+	signatures := signaturesIn(keyring)
+	for line := range strings.FieldsSeq(string(dropped)) {
+		if signature, err := hex.DecodeString(line); err == nil {
+			signatures = append(signatures, signature)
+		}
+	}
+	return signatures, err
+}
+
+// keepDropped saves the earlier signatures that the next keyring lacks, before that keyring is written.
+func keepDropped(path string, earlier, next [][]byte) error {
+	var lines []string
+	for _, signature := range earlier {
+		if !slices.ContainsFunc(next, func(kept []byte) bool { return bytes.Equal(kept, signature) }) {
+			lines = append(lines, hex.EncodeToString(signature)+"\n")
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	slices.Sort(lines)
+	return cli.NotWritten(path+droppedSuffix, wholefile.Replace(path+droppedSuffix, []byte(strings.Join(slices.Compact(lines), ""))))
+}
+
+// readIfRegular returns nothing for a missing file, and for a pipe or a device, which would block.
+func readIfRegular(e *cli.Env, path string) ([]byte, error) {
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
+		return nil, nil
+	}
+	return e.ReadInput(path, maxKeyring, "another file for --out")
+}
+
+// signaturesIn returns the RSA signatures of a keyring.
+func signaturesIn(text []byte) [][]byte {
 	var signatures [][]byte
 	for part := range bytes.SplitAfterSeq(text, []byte("-----END "+publicKeyBlock+"-----")) {
 		block, err := armor.Decode(bytes.NewReader(part))
@@ -151,5 +200,5 @@ func earlierSignatures(e *cli.Env, path string) ([][]byte, error) {
 			}
 		}
 	}
-	return signatures, nil
+	return signatures
 }
