@@ -132,6 +132,10 @@ func (p restoreProperty) checkRareHistories() {
 	check(newRenewing(p.T).stage, fsm.EndRenewal{Key: "k"}, standingOrder, theftOf("root", 0))
 	check(signedOff(p.T).stage, fsm.WithdrawSignOff{Name: "k"})
 
+	ca := newGenerations(p.T)
+	p.check(p.record(ca.stage, func() { ca.revoke("k", 1, fsm.CauseCACompromise) }))
+	p.covered["key.stop-issuing"] = ca.signing("k").Barred // it is no entry of its own
+
 	class := storing(0)
 	class.OriginatorPeriod = 3 * lifetime
 	class.RecipientPeriod = 3 * lifetime
