@@ -436,8 +436,15 @@ groups:
         expr: max by (job) (conclave_alert{name="aws-mac-keys-rotating"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "aws-mac-keys-rotating: GenerateMac will give other answers, so a program that searches by MAC will miss its older records."
+          summary: "aws-mac-keys-rotating: a stored public key will reject new signatures, and a program that searches by MAC will miss its older records."
           description: "Run conclave help aws-kms."
+
+      - alert: ConclaveAddressesEnding
+        expr: max by (job) (conclave_alert{name="addresses-ending"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "addresses-ending: funds at the address of a version that no longer signs are lost; see conclave help pinned-keys."
+          description: "Run conclave report calendar --alert addresses-ending."
 
       - alert: ConclaveHostCertificateEnding
         expr: conclave_alert{name="host-certificate-ending"} == 1
