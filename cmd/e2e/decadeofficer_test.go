@@ -173,7 +173,9 @@ func (d *decade) replaceRoot(shownAlert) {
 
 // moveIntermediates runs the commands of each renewal that is blocked by the new root. No other obstacle is expected.
 func (d *decade) moveIntermediates(a shownAlert) {
-	var blocked struct{ Items []struct{ Name, Detail string } }
+	var blocked struct {
+		Items []struct{ Name, Detail string }
+	}
 	d.types(replacingRoot, "report calendar -o json --alert "+a.Name).decode(d.t, &blocked)
 	for _, ca := range blocked.Items {
 		if !strings.Contains(ca.Detail, "another root") {

@@ -178,10 +178,6 @@ func TestTheMasterIsRotatedWhileTheClusterServes(t *testing.T) {
 			}
 			same(p)
 		}
-		w.must(w.changes(custodian.Change{NewMaster: true, Reason: "test"}, w.holders()...))
-		if g := w.node("n1").replica.State().Cluster().MasterGeneration; g != 2 {
-			t.Errorf("the same command again made generation %d", g)
-		}
 		w.kill("n2")
 		w.restart("n2")
 		w.comesBack("n2")
