@@ -21,7 +21,7 @@ import (
 
 // namelessRestrictions take no name of a person, a group or an owner that chooses whom they stop.
 var namelessRestrictions = strings.Fields(`cluster.seal cluster.epoch node.drain node.remove node.lapse-use token.revoke authority.trust
-	key.withdraw-sign-off key.end-renewal
+	key.withdraw-sign-off key.end-renewal key.stop-issuing
 	authority.distrust grant.review approval.require ceremony.sign-appointment class.update key.set-class key.budget key.suspend
 	key.deactivate key.compromise key.revoke key.destroy key.set-template key.delete-template key.revoke-issued key.withdraw key.due
 	key.set-rules key.set-rescue key.set-address-list key.kmip-destroy passkey.address key.set-networks`)

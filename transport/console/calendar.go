@@ -16,6 +16,7 @@ import (
 
 // datedAlerts have entries in the calendar whenever they are raised. That leaves out destruction-done, whose key may be gone.
 var datedAlerts = []string{
+	"addresses-ending", "aws-mac-keys-rotating", "renewals-blocked",
 	"clients-ending", "clients-lapsed", "kmip-clients-ending", "aws-credentials-ending",
 	"external-cas-ending", "approvers-ending", "drills-overdue", "reviews-overdue",
 	"authority-ending", "node-certificate-ending", "host-certificate-ending", "issuers-ending",

@@ -18,6 +18,8 @@ import (
 type consensus struct {
 	node  *cluster.Node
 	rival func() error // another epoch of the cluster runs beside this one
+	// addressConflict names the member whose address this node has. It explains why no leader reaches the node.
+	addressConflict func() string
 }
 
 var (
@@ -107,7 +109,11 @@ func (c consensus) Applied(id fsm.NodeID, boot string) uint64 {
 }
 
 func (c consensus) Trouble() error {
-	if err := c.node.Trouble(); err != nil {
+	err := c.node.Trouble()
+	if errors.Is(err, cluster.ErrBehind) && c.addressConflict() != "" {
+		return errors.New(c.addressConflict())
+	}
+	if err != nil {
 		return err
 	}
 	return cmp.Or(c.rival(), c.node.Eraser.Trouble())

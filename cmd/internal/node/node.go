@@ -302,7 +302,7 @@ func (n *node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 }
 
 func (n *node) vaultConfig(boot string) vault.Config {
-	ports := consensus{n.cluster, n.epochs.trouble}
+	ports := consensus{n.cluster, n.epochs.trouble, n.addressConflict}
 	cfg := vault.Config{
 		Node: fsm.NodeID(n.cfg.Node), Boot: boot, Version: n.version, ClusterAddr: n.cfg.Cluster.Advertise, APIAddr: n.cfg.API.Advertise,
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,

@@ -256,7 +256,7 @@ func TestAnOldWordEndsNobody(t *testing.T) {
 		alarmed := func(ids ...fsm.NodeID) {
 			for _, id := range ids {
 				w.within(2*lookAround, string(id)+" says that two clusters run", func() bool {
-					err := consensus{w.node(id).cluster, w.node(id).epochs.trouble}.Trouble()
+					err := consensus{w.node(id).cluster, w.node(id).epochs.trouble, w.node(id).addressConflict}.Trouble()
 					return err != nil && strings.Contains(err.Error(), "two clusters use the same keys")
 				})
 			}

@@ -43,6 +43,9 @@ func TestANewNodeAtADeadMembersAddressNamesIt(t *testing.T) {
 		if said := newcomer.leaderless(w.ctx()); !strings.Contains(said, advice) {
 			t.Errorf("health says %q", said)
 		}
+		if err := newcomer.vault.Control.Proposer.Trouble(); err != nil && strings.Contains(err.Error(), "no leader: start") {
+			t.Errorf("status blames a missing leader: %v", err)
+		}
 		w.must(w.reorder(w.ctx(), first, "n3", members.NodeRemove))
 		w.within(time.Minute, "n4 catches up", func() bool { return newcomer.addressConflict() == "" && newcomer.leaderless(w.ctx()) == "" })
 	})

@@ -140,7 +140,8 @@ func keysEnding(all []calendar.Entry) string {
 }
 
 func awsKeysRotating(all []calendar.Entry) string {
-	return count(len(all), "HMAC or signing key of AWS clients is", "HMAC or signing keys of AWS clients are", "about to be rotated or stopped") +
+	return count(len(all), "HMAC or signing key of AWS clients is", "HMAC or signing keys of AWS clients are",
+		"about to be rotated or stopped") +
 		"; run " + keypin.AcceptCommand("KEY") + " to accept the rotations, if no client stores its public key or MACs"
 }
 

@@ -183,7 +183,7 @@ var Rules = []Rule{
 	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
 		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
 		what: func(f Facts) string {
-			return when(f.Leaderless, cmp.Or(f.AddressConflict, "the node reaches no leader"))
+			return when(f.Leaderless, "%s", cmp.Or(f.AddressConflict, "the node reaches no leader"))
 		}},
 	{Name: NodeGone, Severity: Warning, Cluster: true, hold: time.Minute, Why: "the cluster stops when half of its voters are gone", Next: "conclave status",
 		what: func(f Facts) string { return gone(f.Gone) }},

@@ -110,7 +110,8 @@ type Entry struct {
 // Key returns the key that the entry is about, or "".
 func (e Entry) Key() fsm.KeyName {
 	switch e.Kind {
-	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit, AWSRotation, AWSKeyEnd, AddressChange, AddressEnd, Condition:
+	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit,
+		AWSRotation, AWSKeyEnd, AddressChange, AddressEnd, Condition:
 		return fsm.KeyName(e.Name)
 	default:
 		return ""

@@ -99,7 +99,14 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 	due := r.within == nil || time.Until(old.NotAfter) <= r.within.AsDuration()
 	var ca *x509.Certificate
 	keep := func() error {
-		refreshCA(e, CertificatePEM(ca.Raw))
+		if err := refreshCA(e, CertificatePEM(ca.Raw)); err != nil && r.checkFiles {
+			return err
+		}
+		if path := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT"); r.checkFiles {
+			if err := wholefile.Writable(path); err != nil { // it may be shared, and kept current by somebody else
+				e.Say("warning: %s cannot be replaced when the cluster gets a new CA: %v", path, err)
+			}
+		}
 		if r.warnOfFiles && r.out == "" {
 			if err := present.renewable(); err != nil && r.checkFiles {
 				return err
@@ -175,7 +182,7 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		if err := present.install(key, CertificatePEM(reply.GetCertificate())); err != nil {
 			return err
 		}
-		refreshCA(e, CertificatePEM(reply.GetCa()))
+		_ = refreshCA(e, CertificatePEM(reply.GetCa())) // it has warned, and the renewal itself has succeeded
 	}
 	if r.revokeOld || r.alone {
 		ended := &vaultpb.RevokeCertificateRequest{Role: id.Role, Name: id.Name, Serial: proto.String(pki.Serial(old)), Reason: "renewed"}
@@ -187,6 +194,10 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		}
 		if err := retirePrevious(e, cmd, cfg, pair, id.Role, id.Name, present.previous()); err != nil {
 			return err
+		}
+		if r.revokeOld {
+			e.Say("any earlier certificate of %s %s stays valid; if a folder was copied, also run: "+
+				"conclave client-cert renew --revoke-others", id.Role, id.Name)
 		}
 	}
 	o := cli.Object{{Name: "renewed", Value: true}, {Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}}
@@ -207,12 +218,14 @@ func presentCA(cmd *cobra.Command, cfg client.Config) (ca *x509.Certificate, err
 }
 
 // refreshCA has this client know the present authority. If it cannot, the former one is good enough until its end.
-func refreshCA(e *cli.Env, text []byte) {
+func refreshCA(e *cli.Env, text []byte) error {
 	path := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
-	if err := cli.KeepCA(path, text); err != nil {
+	err := cli.KeepCA(path, text)
+	if err != nil {
 		e.Say("warning: the cluster has a new CA, but %s could not be replaced: %v; write it elsewhere with: "+
 			"conclave client-cert authority --out FILE", path, err)
 	}
+	return err
 }
 
 // renewInto makes a key and its certificate in new files, and tries them. What does not work is removed.

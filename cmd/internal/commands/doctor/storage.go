@@ -111,7 +111,13 @@ func (c *checkup) dataStorage() Result {
 		r.Name = dataStorageName
 		return r
 	}
-	if above := filepath.Dir(filepath.Clean(dir)); writableByOthers(above) {
+	above := filepath.Dir(filepath.Clean(dir))
+	var own, parent unix.Stat_t
+	if unix.Stat(dir, &own) == nil && unix.Stat(above, &parent) == nil && parent.Uid != 0 && parent.Uid != own.Uid {
+		return fail(dataStorageName, fmt.Sprintf("another user can replace %s, because they own %s", dir, above),
+			suggest.Command("chown root %s", above))
+	}
+	if writableByOthers(above) {
 		return fail(dataStorageName, fmt.Sprintf("other users can replace %s, because they can write %s", dir, above),
 			suggest.Command("chmod go-w %s", above))
 	}

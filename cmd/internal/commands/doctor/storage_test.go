@@ -77,6 +77,10 @@ func TestADataDirectoryMustBePrivateAndDurable(t *testing.T) {
 	above := filepath.Dir(c.cfg.DataDir)
 	must(t, os.Chmod(above, 0o755))
 	is(t, c.dataStorage(), OK)
+	if os.Geteuid() == 0 && os.Chown(above, 4711, -1) == nil { // only root can give a folder away
+		is(t, c.dataStorage(), Fail, "they own")
+		must(t, os.Chown(above, 0, -1))
+	}
 	must(t, os.Chmod(above, 0o777))
 	is(t, c.dataStorage(), Fail, "can replace")
 	must(t, os.Chmod(c.cfg.DataDir, 0o777))
