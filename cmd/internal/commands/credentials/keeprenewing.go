@@ -59,7 +59,7 @@ func RenewToken(ctx context.Context, e *cli.Env, c *client.Client) (time.Duratio
 	warnOfLastTerm(e, reply.GetToken())
 	authority, err := c.GetAuthority(ctx, &vaultpb.GetAuthorityRequest{})
 	if err == nil {
-		refreshCA(e, CertificatePEM(authority.GetCertificate()))
+		_ = refreshCA(e, CertificatePEM(authority.GetCertificate())) // it has warned
 	}
 	return reply.GetToken().GetTtl().AsDuration(), err
 }

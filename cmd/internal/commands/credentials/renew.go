@@ -192,10 +192,11 @@ func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
 		if err := revoke(cmd, cfg, pair, ended); err != nil {
 			return fmt.Errorf("the new certificate is installed, but the old one is not revoked: %w", err)
 		}
+		_, neverKept := os.Lstat(present.previous().Certificate)
 		if err := retirePrevious(e, cmd, cfg, pair, id.Role, id.Name, present.previous()); err != nil {
 			return err
 		}
-		if r.revokeOld {
+		if r.revokeOld && neverKept == nil { // a renewal has left a certificate valid, and others may have too
 			e.Say("any earlier certificate of %s %s stays valid; if a folder was copied, also run: "+
 				"conclave client-cert renew --revoke-others", id.Role, id.Name)
 		}
