@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -329,19 +328,19 @@ func TestAnAbsentArchive(t *testing.T) {
 
 func TestADirectoryThatHangs(t *testing.T) {
 	dir := t.TempDir()
-	must(t, syscall.Mkfifo(filepath.Join(dir, "pipe"), 0o600))
 	store := archive.Directory(dir)
 	ctx, cancel := context.WithCancel(t.Context())
-	first := make(chan error)
-	go func() {
-		_, err := store.Get(ctx, "pipe")
-		first <- err
-	}()
-	pipe, err := os.OpenFile(filepath.Join(dir, "pipe"), os.O_WRONLY, 0) // returns once the store has opened it
-	cancel()
-	must(t, err)
-	defer func() { _ = pipe.Close() }() // lets the call go
-	if err := <-first; !errors.Is(err, context.Canceled) {
+	release := make(chan struct{})
+	defer close(release)
+	err := stall.Write(ctx, dir, func(*stall.Progress) error { // stands for a call to a mount that does not answer
+		cancel()
+		<-release
+		return nil
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+	if _, err := store.Get(t.Context(), "a/b"); !errors.Is(err, stall.ErrHung) {
 		t.Error(err)
 	}
 	if err := store.Put(t.Context(), "a/b", nil); !errors.Is(err, stall.ErrHung) {
