@@ -21,11 +21,11 @@ var mayMatchProse = map[string][]string{
 	},
 	"a stored or signed text is the only record of the fact": {
 		"fsm/ending.go DeactivatedByDate", "fsm/transfer.go Owner", "cmd/internal/recovery/dropped.go HasReason",
-		"fsm/requestnotes.go ReadNotes", "fsm/transfer.go References",
+		"fsm/requestnotes.go ReadNotes", "fsm/transfer.go References", "transport/advice/approval/report.go report",
 	},
 	"released nodes send the fact only as text": {
 		"cmd/internal/commands/report/olderholder.go completeOlderHolder", "vault/identity/members/status.go hideDetails",
-		"transport/advice/approval/oldnodes.go splitWhy",
+		"transport/advice/approval/oldnodes.go splitWhy", "cmd/internal/cli/previous.go saysRevoked",
 	},
 	"a library or another product has no typed error": {
 		"cluster/store/store.go Absent", "cmd/conclave-acme/request.go explain", "cmd/internal/yamlfile/parse.go Parse",
@@ -34,6 +34,7 @@ var mayMatchProse = map[string][]string{
 		"vault/files/textfile/containers.go openPKCS8", "vault/files/textfile/jwk.go openJWK",
 		"cmd/internal/commands/access/loginflow.go Token", "transport/rest/decodeerror.go fieldError",
 	},
+	"gRPC's ErrorInfo calls its code a reason":  {"cluster/server.go saysRemoved"},
 	"it withholds a text that repeats a secret": {"vault/identity/oidc/relay.go answer"},
 	"it only chooses the wording of an error, by a part that no user writes": {
 		"cmd/internal/commands/backups/verify.go verify", "cmd/internal/nodesocket/health.go unable",
