@@ -213,7 +213,7 @@ func (i Issuer) inUse(chain fsm.Chain, now fsm.Time) bool {
 	return false
 }
 
-// unpublishedParents warns the operators of a published CA, because whoever fetches its bundle with curl sees no header.
+// unpublishedParents warns the operators of a published CA, because curl does not show the header of its bundle.
 func (i Issuer) unpublishedParents() (all []string) {
 	if i.URL == "" {
 		return nil
