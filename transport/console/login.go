@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/pquerna/otp"
 	"golang.org/x/net/publicsuffix"
@@ -22,11 +23,13 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// within is a page of the console, as a login may lead to it.
-var within = regexp.MustCompile(`^[a-z]{0,16}(\?[A-Za-z0-9%&=+._~-]{0,600})?$`)
+// within is a page of the console, as a login may lead to it. Its long repetition is slow to compile.
+var within = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-z]{0,16}(\?[A-Za-z0-9%&=+._~-]{0,600})?$`)
+})
 
 func (v *visit) next() string {
-	if next := v.get("next"); within.MatchString(next) {
+	if next := v.get("next"); within().MatchString(next) {
 		return next
 	}
 	return ""
