@@ -42,20 +42,13 @@ func (s signOffView) Unnamed() int {
 	return int(s.Preview.GetOtherCallerCount()) - len(s.Preview.GetOtherCallers())
 }
 
-// signOffPermission accepts either of the two rights. It leaves approvals out, because only a dry run knows them.
+// signOffPermission asks about a withdrawal, which the same callers may make. For a sign-off, Explain answers only for the grant of
+// that name. The answer has no approvals, which only a dry run knows.
 func (v *visit) signOffPermission(name string) (permission, error) {
-	p, err := v.permission(fsm.ActionSignOff, name)
+	p, err := v.permission(fsm.ActionWithdrawSignOff, name)
 	if kind.Of(err) == kind.InvalidArgument {
 		return permission{Refused: "the node runs release 0.5 or earlier, which has no sign-offs"}, nil
 	}
-	if err == nil && p.Refused != "" {
-		var destroy permission
-		destroy, err = v.permission(fsm.ActionDestroy, name)
-		if destroy.Offered() {
-			p = destroy
-		}
-	}
-	p.Needs = nil
 	return p, err
 }
 
@@ -77,10 +70,9 @@ func (v *visit) askedSignOff(page string) (signOffView, error) {
 	if v.r.Method == http.MethodPost { // a link brings no words into the log
 		view.Reason = v.get("reason")
 	}
-	if view.Only {
+	view.permission, err = v.signOffPermission(k.GetName())
+	if err == nil && view.Only && view.Refused == "" {
 		view.permission, err = v.permission(fsm.ActionDestroy, k.GetName())
-	} else {
-		view.permission, err = v.signOffPermission(k.GetName())
 	}
 	return view, err
 }

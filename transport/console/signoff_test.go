@@ -195,3 +195,14 @@ func TestAStoppedKeyAgreementCanBeReopened(t *testing.T) {
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("ended key agreement").follow("Reopen version 1…")
 	v.submit("reason", "the archive needs it").says("Reopened version 1 of k.", "!ended key agreement")
 }
+
+func TestADenyOfSignOffHidesItFromACallerWhoMayDestroy(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	storedKey(t, c)
+	v := loggedIn(t, c, c.Issue(fsm.RoleUser, "kim", time.Hour, 0))
+	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"destroy"}, Path: "k"})
+	v.get("key?name=k").says("Sign off up to version 1")
+	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"sign-off"}, Path: "k", Deny: true})
+	v.get("key?name=k").says("!Sign off")
+	v.get("sign-off?name=k&version=1&only=yes").says("would refuse", "Denied by")
+}

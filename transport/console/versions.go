@@ -193,7 +193,7 @@ func (v *visit) offerSteps(view *keyView) error {
 			if p, err = v.permission(fsm.ActionDestroy, view.GetName()); err != nil {
 				return err
 			}
-			row.Releases = p.Offered() && row.GetFinish().GetKeptFor() != ""
+			row.Releases = view.SignsOff && p.Offered() && row.GetFinish().GetKeptFor() != ""
 		}
 		for _, name := range names {
 			p, err := v.permission(changeNamed(name).right(), view.GetName())

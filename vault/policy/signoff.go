@@ -2,18 +2,27 @@ package policy
 
 import "github.com/conclave-vault/conclave/fsm"
 
-// rightFor returns the right that decides an action. A caller who may destroy a key may also sign it off, unless that is denied.
-// The state machine then asks for the approvals to destroy.
+// rightFor returns the right that decides an action. It builds a Question only where DecidingRight needs one.
 func rightFor(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) *fsm.Deed {
 	d := a.Deed()
-	if !d.Has(fsm.ByName) || a.Granted() != fsm.ActionSignOff {
+	if !d.Has(fsm.ByName) {
 		return d
 	}
-	destroy := fsm.ActionDestroy.Deed()
-	if !p.Asks(s, d, on).Ask(s, nil).forbidden && p.Asks(s, destroy, on).Ask(s, nil).Allowed {
-		return destroy
+	return p.Asks(s, d, on).DecidingRight(s)
+}
+
+// DecidingRight returns the right that decides the question. A caller who may destroy a key may also sign it off, unless that is
+// denied. The state machine then asks for the approvals to destroy.
+func (q Question) DecidingRight(s *fsm.State) *fsm.Deed {
+	if q.Deed.Action.Granted() != fsm.ActionSignOff {
+		return q.Deed
 	}
-	return d
+	destroy := q
+	destroy.Deed = fsm.ActionDestroy.Deed()
+	if !q.Ask(s, nil).forbidden && destroy.Ask(s, nil).Allowed {
+		return destroy.Deed
+	}
+	return q.Deed
 }
 
 // SignOffGrant returns the id of a grant that gives the caller sign-off on a key, or "". It prefers one that leaves no approval

@@ -166,6 +166,9 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 }
 
 func (e *Explanation) byGrants(s *fsm.State, q policy.Question) {
+	if q.Deed.Action != fsm.ActionSignOff { // that question is about the named right, which spares the approvals to destroy
+		q.Deed = q.DecidingRight(s)
+	}
 	var denies, allows, missed []string
 	answer := q.Ask(s, func(g *fsm.Grant, misses string) {
 		switch text := fmt.Sprintf("%s (%s)", g.ID(), g.Rule); {
