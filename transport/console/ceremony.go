@@ -92,7 +92,7 @@ func open(c *vaultpb.Ceremony) bool {
 }
 
 func ceremonyPage(v *visit) error {
-	if err := v.demand(string(fsm.ReadCeremonies), "administrators and custodians"); err != nil {
+	if err := v.demandCeremonies(); err != nil {
 		return err
 	}
 	list, err := v.ListCeremonies(v.ctx(), &vaultpb.ListCeremoniesRequest{})
@@ -122,6 +122,10 @@ func ceremonyPage(v *visit) error {
 		}
 	}
 	return v.render("ceremonies", frame{Title: "Ceremony room", Section: "ceremonies", Live: true}, view)
+}
+
+func (v *visit) demandCeremonies() error {
+	return v.demand(string(fsm.ReadCeremonies), "administrators and custodians")
 }
 
 func (room roomView) heldOf(c *vaultpb.Ceremony) held {

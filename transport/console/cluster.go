@@ -80,7 +80,9 @@ func clusterPage(v *visit) error {
 		view.KeysMissing = message(err)
 	}
 	view.gather(notices, now)
-	return v.render("cluster", frame{Title: "Cluster", Section: "cluster", Live: true, Slower: s.GetKeys() / keysPerSecond}, view)
+	f := frame{Title: "Cluster", Section: "cluster", Live: true, Slower: s.GetKeys() / keysPerSecond}
+	f.leaderless = s.GetLeaderless() != ""
+	return v.render("cluster", f, view)
 }
 
 func datacentersOf(s *vaultpb.StatusReply) (all []datacenter) {

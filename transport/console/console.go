@@ -265,7 +265,10 @@ type frame struct {
 	Who      string
 	Local    bool
 	Page     any
-	status   int
+	Sections []section
+
+	status     int
+	leaderless bool // no question about rights would be answered
 }
 
 // with has the frame tell of an error in a form.
@@ -282,6 +285,7 @@ func (v *visit) render(name string, f frame, data any) error {
 	if f.Who != "" && v.local == nil && v.read(v.r, warningsCookie, &f.Warnings) {
 		v.forget(warningsCookie)
 	}
+	f.Sections = v.openSections(f)
 	if err := templates().ExecuteTemplate(&body, name+".html", f); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@
 //	ceremony.go   the ceremony room             requests.go   approvals                             log.go       events and their proofs
 //	findings.go   alerts and warnings, each once                                                    limits.go    a wallet's limits as bars
 //	usage.go      the usage log                 chart.go      uses and refusals over time
+//	sections.go   the tabs that a viewer can open
 //	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call
 //	pages/        the templates                 assets/       style and scripts, served as they are

@@ -118,28 +118,19 @@ type peopleView struct {
 // peoplePage reads every credential, because the API lists them by serial number and one person's may be on any of its pages.
 func peoplePage(v *visit) error {
 	view, all := peopleView{Query: v.get("q")}, directory{}
-	sources := []struct {
-		name  string
-		right fsm.Action
-		add   func(*visit) error
-	}{
-		{"certificates", fsm.ReadCertificates, all.addCertificates},
-		{"tokens and sessions", fsm.ReadTokens, all.addTokens},
-		{"groups", fsm.ReadGroups, all.addGroups},
+	if err := v.demandPeople(); err != nil {
+		return err
 	}
-	for _, source := range sources {
+	for _, source := range peopleSources {
 		may, err := v.may(string(source.right), "")
 		if may {
-			err = source.add(v)
+			err = source.add(all, v)
 		} else {
 			view.Hidden = append(view.Hidden, source.name)
 		}
 		if err != nil {
 			return err
 		}
-	}
-	if len(view.Hidden) == len(sources) {
-		return kind.New(kind.Denied, "this page is for administrators, auditors, and anyone with a grant to list credentials or groups", nil)
 	}
 	maps.DeleteFunc(all, func(_ string, p *person) bool { return !p.matches(view.Query) })
 	view.Total = len(all)
@@ -151,4 +142,24 @@ func peoplePage(v *visit) error {
 		view.People = append(view.People, all[who])
 	}
 	return v.render("people", frame{Title: "People", Section: "people"}, view)
+}
+
+var peopleSources = []struct {
+	name  string
+	right fsm.Action
+	add   func(directory, *visit) error
+}{
+	{"certificates", fsm.ReadCertificates, directory.addCertificates},
+	{"tokens and sessions", fsm.ReadTokens, directory.addTokens},
+	{"groups", fsm.ReadGroups, directory.addGroups},
+}
+
+// demandPeople accepts a viewer who may read any of the sources.
+func (v *visit) demandPeople() error {
+	for _, source := range peopleSources {
+		if may, err := v.may(string(source.right), ""); may || err != nil {
+			return err
+		}
+	}
+	return kind.New(kind.Denied, "this page is for administrators, auditors, and anyone with a grant to list credentials or groups", nil)
 }
