@@ -267,6 +267,7 @@ type frame struct {
 	Page     any
 	Sections []section
 
+	DoneFirst  bool // Done is about another subject, so it stands above the title
 	status     int
 	leaderless bool // no question about rights would be answered
 }

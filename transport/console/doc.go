@@ -21,6 +21,7 @@
 //	findings.go   alerts and warnings, each once                                                    limits.go    a wallet's limits as bars
 //	usage.go      the usage log                 chart.go      uses and refusals over time
 //	sections.go   the tabs that a viewer can open
+//	review.go     several requests in one sitting
 //	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call
 //	pages/        the templates                 assets/       style and scripts, served as they are

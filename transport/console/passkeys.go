@@ -88,6 +88,7 @@ type passkeyVerdict struct {
 	passkeys
 	Request         string
 	Approve, Reject []byte // the challenges
+	Reviewing       bool
 }
 
 // passkeyVerdict returns nil if the visitor has no passkey for the request, or cannot approve it any more.
@@ -99,7 +100,7 @@ func (v *visit) passkeyVerdict(r request) (*passkeyVerdict, error) {
 	if err != nil || len(own.Items) == 0 {
 		return nil, err
 	}
-	return &passkeyVerdict{own, r.GetId(), warrant.Challenge(r.Hash, true), warrant.Challenge(r.Hash, false)}, nil
+	return &passkeyVerdict{own, r.GetId(), warrant.Challenge(r.Hash, true), warrant.Challenge(r.Hash, false), v.reviewing()}, nil
 }
 
 // assertion reads what the script has put into the form. It verifies nothing, because every replica does.
@@ -130,6 +131,10 @@ func (v *visit) assertion() (*vaultpb.PasskeyAssertion, error) {
 }
 
 func decideWithPasskey(v *visit) error {
+	r, err := v.named()
+	if err != nil {
+		return err
+	}
 	a, err := v.assertion()
 	if err == nil {
 		_, err = v.DecideRequest(v.ctx(), &vaultpb.DecideRequestRequest{
@@ -139,9 +144,8 @@ func decideWithPasskey(v *visit) error {
 	if err != nil {
 		return v.showRequest(err)
 	}
-	did := decisions["reject"]
 	if v.get("verdict") == "approve" {
-		did = decisions["approve"]
+		return v.confirmDecision(r, "approve")
 	}
-	return v.confirm(to("request", "id", v.get("id")), did+" request "+v.get("id")+".")
+	return v.confirmDecision(r, "reject")
 }

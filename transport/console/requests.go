@@ -37,6 +37,9 @@ type request struct {
 	Decides  bool         // the viewer can approve it
 
 	Passkey *passkeyVerdict // nil: the viewer cannot decide it with one
+
+	Reviewing bool    // a verdict leads to the next request
+	Review    *review // nil: the page does not mention other requests
 }
 
 // Open reports whether it has not ended.
@@ -174,6 +177,11 @@ func (v *visit) showRequest(problem error) error {
 	f := frame{Title: quote.Line(r.Brief.Headline), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
 	f.Slower = v.reportWallets(&r)
 	r.Brief.ReportDependants(v.ctx(), v, r.GetId())
+	r.Reviewing = v.reviewing()
+	f.DoneFirst = r.Reviewing
+	if (r.Reviewing || !r.Decides) && !v.liveUpdate() {
+		r.Review = v.reviewFrom(r)
+	}
 	return v.render("request", f.with(problem), r)
 }
 
@@ -209,7 +217,7 @@ func decide(v *visit) error {
 	if err != nil {
 		return v.showRequest(err)
 	}
-	return v.confirm(to("request", "id", r.GetId()), decisions[v.get("do")]+": "+r.Brief.Headline+".")
+	return v.confirmDecision(r, v.get("do"))
 }
 
 var decisions = map[string]string{"execute": "Executed", "withdraw": "You withdrew", "approve": "You approved", "reject": "You rejected"}
