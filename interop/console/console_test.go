@@ -354,7 +354,7 @@ func officer(t *testing.T, c *rig.Cluster) {
 	lacks(t, b, "kim@example.com")
 	look(b, "grants")
 	b.Click("Calendar")
-	await(b, "node-certificate", "conclave help node-certificates")
+	await(b, "node-certificate", "automatic")
 	look(b, "calendar")
 
 	c.Run(t, `echo '{period: 24h, chains: [{chain_id: 1, fees: {per_transaction: "0.02", per_period: "1"},' >rules.yaml

@@ -181,9 +181,13 @@ func TestPasskeys(t *testing.T) {
 	}
 	o.verifyFromTheLog(id)
 
-	laptop.Open(otherPage)
+	o.destruction("old/queue")
+	laptop.Click("Approvals")
+	laptop.Click("Review 2 requests in turn")
 	laptop.Click("Reject")
-	laptop.Await("rejected")
+	await(laptop, "You rejected: Destroy all versions of key old/cookies", "This is the last request")
+	laptop.Click("Approve with my passkey")
+	await(laptop, "You approved: Destroy all versions of key old/queue", "Nothing waits for your approval")
 
 	phone.Open(o.origin + "/console/passkeys")
 	phone.Click("Revoke laptop")

@@ -51,6 +51,30 @@ type calendarEntry struct {
 	Details      []string
 }
 
+func calendarEntryOf(e *vaultpb.CalendarEntry) calendarEntry {
+	return calendarEntry{e, advice.CalendarName(e), advice.CalendarRunBy(e), advice.CalendarDetails(e)}
+}
+
+// badge is a few words and their colour.
+type badge struct{ Tone, Text string }
+
+// Badge has a colour only if a person must act.
+func (e calendarEntry) Badge() badge {
+	switch {
+	case e.GetSeverity() == critical:
+		return badge{"bad", "urgent"}
+	case e.GetRenewsItself() && e.GetSeverity() != "warning":
+		return badge{"plain", "automatic"}
+	case e.GetDetail() == "never used": // the API has no other mark for a version that protects nothing
+		return badge{"plain", "unused"}
+	case e.GetEnded():
+		return badge{"bad", "ended"}
+	case e.GetSeverity() == "warning":
+		return badge{"bad", "act now"}
+	}
+	return badge{"warn", "to do"}
+}
+
 // calendarPage does not reload itself, because each load walks all keys and asks every node.
 func calendarPage(v *visit) error {
 	days, err := strconv.Atoi(cmp.Or(v.get("days"), "90"))
@@ -70,7 +94,7 @@ func calendarPage(v *visit) error {
 	view.Gaps = advice.CalendarGaps(reply)
 	view.Next = reply.GetNextPageToken()
 	for _, e := range reply.GetItems() {
-		view.Entries = append(view.Entries, calendarEntry{e, advice.CalendarName(e), advice.CalendarRunBy(e), advice.CalendarDetails(e)})
+		view.Entries = append(view.Entries, calendarEntryOf(e))
 	}
 	return v.render("calendar", frame{Title: "Calendar", Section: "calendar"}, view)
 }

@@ -22,6 +22,7 @@
 //	usage.go      the usage log                 chart.go      uses and refusals over time
 //	sections.go   the tabs that a viewer can open
 //	review.go     several requests in one sitting
+//	calendar.go   what expires                  keyends.go    the dates that stop a key
 //	incident.go   what to do about a compromised key
 //	local.go      on a person's own machine     words.go      what templates may call
 //	pages/        the templates                 assets/       style and scripts, served as they are

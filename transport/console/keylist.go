@@ -62,6 +62,7 @@ type keysView struct {
 	Folders                  []string
 	FoldersFrom, MoreFolders string // page tokens
 	Keys                     []*vaultpb.Key
+	Rows                     []datedKey // one for each of Keys
 	Issuers                  map[string]issuerHealth
 	Versions                 []*vaultpb.VersionDependants // in the view of old versions
 	Total                    uint64                       // on all pages of a sorted list
@@ -112,6 +113,7 @@ func keysPage(v *visit) error {
 	if view.Issuers, err = v.issuersHealth(view.Keys); err != nil {
 		return err
 	}
+	view.Rows = v.dated(view.Keys...)
 	f := frame{Title: "Keys", Section: "keys"}
 	if view.Folder != "" {
 		f.Title += " in " + view.Folder

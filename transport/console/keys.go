@@ -27,6 +27,7 @@ type keyView struct {
 	Oversees        bool       // the visitor may know who else uses it
 	Public          *publicKey // nil: the key has none
 	Issuer          issuerHealth
+	Dated           datedKey
 	Rows            []versionRow
 	Older           uint32           // the version with which the next page of rows begins; 0: there is none
 	Gaps            []advice.Finding // in the record of who uses the versions
@@ -113,6 +114,7 @@ func keyPage(v *visit) error {
 	if view.Chart, err = v.keyChart(name); err != nil {
 		return err
 	}
+	view.Dated = v.dated(k)[0]
 	return v.render("key", frame{Title: name, Section: "keys", Trail: trail(parent(name))}, view)
 }
 
