@@ -3,7 +3,6 @@ package console
 import (
 	"net/http"
 	"slices"
-	"sync"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -32,23 +31,15 @@ var sections = []section{
 }
 
 // openSections leaves out the sections that would refuse the viewer. A section stays if the cluster cannot tell.
-// The questions are asked together, because between sites each takes two round trips.
+// The questions are asked in turn, because the calls of one HTTP request share what the node knows of its token.
 func (v *visit) openSections(f frame) (open []section) {
 	if f.Who == "" || f.leaderless || f.status >= http.StatusInternalServerError || v.liveUpdate() {
 		return sections
 	}
 	v, cancel := v.limited(glance)
 	defer cancel()
-	denied := make([]bool, len(sections))
-	var asking sync.WaitGroup
-	for i, s := range sections {
-		if s.demand != nil {
-			asking.Go(func() { denied[i] = kind.Of(s.demand(v)) == kind.Denied })
-		}
-	}
-	asking.Wait()
-	for i, s := range sections {
-		if !denied[i] {
+	for _, s := range sections {
+		if s.demand == nil || kind.Of(s.demand(v)) != kind.Denied {
 			open = append(open, s)
 		}
 	}
