@@ -26,6 +26,7 @@ var mayMatchProse = map[string][]string{
 	"released nodes send the fact only as text": {
 		"cmd/internal/commands/report/olderholder.go completeOlderHolder", "vault/identity/members/status.go hideDetails",
 		"transport/advice/approval/oldnodes.go splitWhy", "cmd/internal/cli/previous.go saysRevoked",
+		"transport/console/calendar.go Badge",
 	},
 	"a library or another product has no typed error": {
 		"cluster/store/store.go Absent", "cmd/conclave-acme/request.go explain", "cmd/internal/yamlfile/parse.go Parse",
