@@ -1,13 +1,16 @@
 package vault
 
 import (
+	"bytes"
 	"context"
 	"crypto"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -115,6 +118,21 @@ func (b *Backups) SaveRestrictions(ctx context.Context, w io.Writer, since uint6
 // ErrUnvouched: nobody would believe a backup that this node wrote.
 var ErrUnvouched = errors.New("this node is not in the custodians' roster, so its backups cannot be restored: save the backup on " +
 	"another node")
+
+// AwaitsAdmission reports whether the custodians have yet to put this node into a roster. A node that they have dropped
+// from the roster is not waiting. Keys are compared, because a new machine may have the name of a former node.
+func (b *Backups) AwaitsAdmission() bool {
+	own, err := x509.MarshalPKIXPublicKey(b.identity.Public())
+	if err != nil {
+		return false // an attempt to save reports what is wrong with the key
+	}
+	for _, roster := range b.plane.State().Rosters() {
+		if slices.ContainsFunc(roster.Nodes, func(n fsm.RosterNode) bool { return bytes.Equal(n.IdentityKey, own) }) {
+			return false
+		}
+	}
+	return true
+}
 
 // vouched keeps a node from writing a file that a restore would refuse, and that may replace one that it would accept.
 func (b *Backups) vouched(s *fsm.State) error {

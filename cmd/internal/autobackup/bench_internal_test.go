@@ -149,6 +149,8 @@ func (n *simulated) source() backup.Source {
 	return backup.Source{State: n.State(), Log: log, Node: "n1", Identity: n.c.Node("n1").Token.Identity(), Software: "bench", Now: n.now}
 }
 
+func (*simulated) AwaitsAdmission() bool { return false }
+
 func (n *simulated) SaveBase(_ context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
 	n.backups++
 	m, err := backup.Write(io.MultiWriter(w, &n.written), n.source())

@@ -73,10 +73,10 @@ func (s *Schedule) pending() backlog {
 
 // saveIncrement brings the changes that are due to the destination: in an increment, or else by asking for a full backup.
 func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
-	last, state := s.latest(), from.State()
-	if _, mastered := state.Master(); !mastered {
+	if tooEarly(from) {
 		return
 	}
+	last, state := s.latest(), from.State()
 	if last.Increment != 0 && !s.place.has(ctx, Increment(last.Name)) { // somebody removed it
 		s.mu.Lock()
 		s.last.Increment, s.last.IncrementIndex, s.last.IncrementTime = 0, 0, time.Time{}
@@ -106,9 +106,13 @@ func (s *Schedule) saveIncrement(ctx context.Context, from Source) {
 // watchLog keeps Unsaved current from the log and the clock alone. It has a loop of its own, because the others may
 // be waiting for the destination.
 func (s *Schedule) watchLog(ctx context.Context, from Source) {
-	if _, mastered := from.State().Master(); mastered {
+	if !tooEarly(from) {
 		s.noticeChanges(ctx, from)
+		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fresh.looked = s.now() // otherwise the whole wait would count as a delay once it ends
 }
 
 // noticeChanges adds the new events to the backlog, and reports whether an increment is due. It is if the log cannot be read.

@@ -43,6 +43,14 @@ type Source interface {
 	EachEvent(ctx context.Context, leaf, size uint64, visit func(fsm.Event)) error
 	SaveRestrictions(ctx context.Context, w io.Writer, since uint64) (backup.Manifest, error)
 	State() *fsm.State
+	AwaitsAdmission() bool
+}
+
+// tooEarly reports whether the node cannot have a backup yet. Nobody could open one without a master key, and a restore
+// refuses one whose writer the custodians have not admitted. Nothing is attempted or overdue until then.
+func tooEarly(from Source) bool {
+	_, mastered := from.State().Master()
+	return !mastered || from.AwaitsAdmission()
 }
 
 // Schedule saves backups as a node's configuration says, and remembers the last one across restarts.
@@ -195,6 +203,7 @@ func (s *Schedule) note(change func(last *saved)) error {
 }
 
 func (s *Schedule) saveBackup(ctx context.Context, from Source) {
+	early := tooEarly(from) // first, so that the state below is not from before the admission
 	now, last, state := s.now(), s.latest(), from.State()
 	if last.Name != "" && !s.place.has(ctx, last.Name) { // somebody removed it, or the disk is away: there is none to speak of
 		last = saved{Mounted: last.Mounted}
@@ -202,7 +211,7 @@ func (s *Schedule) saveBackup(ctx context.Context, from Source) {
 		s.last = last
 		s.mu.Unlock()
 	}
-	if _, mastered := state.Master(); !mastered || !s.due(now, last, state) { // without a master nobody could open it
+	if early || !s.due(now, last, state) {
 		return
 	}
 	fresh, err := s.backup(ctx, from, now)

@@ -75,3 +75,16 @@ func TestADrainedNodeIsSealedAfterARestart(t *testing.T) {
 		}
 	})
 }
+
+func TestTheFirstUnsealIsAnOutageOnlyIfItIsLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		n1 := w.form(1)
+		w.genesis(n1)
+		w.never(4*time.Minute, "an alert while the custodians finish", n1.raises(alert.NoNodeServes))
+		w.within(90*time.Second, "the alert after they have left", n1.raises(alert.NoNodeServes))
+	})
+}

@@ -2,6 +2,7 @@ package members
 
 import (
 	"context"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/health/alert"
@@ -10,9 +11,24 @@ import (
 // noLease is the standing of a node that is unsealed, and does not use keys all the same.
 const noLease = "no lease"
 
-// Outage asks every node, and says why none of them uses keys. It is empty if one does, or if there is no master key yet.
+// firstUnsealWithin is how long the custodians have between generating the first master key and unsealing a node.
+const firstUnsealWithin = 5 * time.Minute
+
+// awaitsFirstUnseal reports whether the first ceremony has just ended, so that there is no key that anyone could miss.
+// A cluster creates its own CA as soon as it is unsealed, so a restarted or restored cluster does not qualify.
+func awaitsFirstUnseal(s *fsm.State, now time.Time) bool {
+	master, mastered := s.Master()
+	unused := s.Cluster().Authority.Key == "" && s.CountKeys().Living == 0
+	return mastered && unused && now.Sub(master.Since.Time()).Abs() < firstUnsealWithin
+}
+
+// Outage asks every node, and says why none of them uses keys. It is empty if one does, or if the cluster is still
+// being set up.
 func (k *Keeper) Outage(ctx context.Context) string {
 	s := k.plane.State()
+	if now, _ := k.plane.Clock.Known(); awaitsFirstUnseal(s, now) {
+		return ""
+	}
 	nodes, _ := k.ask(ctx, s)
 	what, _ := k.outage(s, nodes)
 	return what
