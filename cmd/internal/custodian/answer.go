@@ -107,7 +107,7 @@ func (k Knowledge) agrees(r epoch.Request, who *ceremony.Identity, say Progress)
 	switch {
 	case len(k.GivenUp) == 0 && len(given) > 0:
 		if err := k.question("Has a person, and not only this file, told you that these nodes are permanently off: %s?",
-			strings.Join(given, ", ")); err != nil {
+			r.NameLost(given)); err != nil {
 			return err
 		}
 	case !slices.Equal(slices.Sorted(slices.Values(k.GivenUp)), slices.Sorted(slices.Values(given))):

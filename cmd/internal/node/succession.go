@@ -93,7 +93,8 @@ func (n *node) succeeded(proof []byte) error {
 			s.Begin.Epoch, other, s.Begin.Reason, other, suggest.Command("conclave node remove %s --stolen", other))
 		return nil
 	}
-	why := fmt.Sprintf("node %s was given up when epoch %d of the cluster began on node %s (%s), and can never come back as it was. "+
+	why := fmt.Sprintf("the former %s was given up when epoch %d of the cluster began on node %s (%s), "+
+		"and can never come back as it was. "+
 		"To let the machine join again: move %s away, and give it a new token (%s)",
 		known.Node, s.Begin.Epoch, other, s.Begin.Reason, n.cfg.DataDir, suggest.Command("conclave node token %s", known.Node))
 	err = fmt.Errorf("%w: %s", datadir.ErrGivenUp, why)
@@ -169,10 +170,12 @@ func (n *node) lookForGivenUp(ctx context.Context) {
 			found, err := n.cluster.Meet(ctx, cluster.Member{ID: cluster.NodeID(f.ID), Addr: f.Addr, Key: f.Key})
 			switch {
 			case err == nil && found.Leader != "":
-				n.alarm("node %s was given up when epoch %d began, and runs with others: it follows node %s. Agree with the operators which "+
+				n.alarm("the former %s was given up when epoch %d began, "+
+					"and runs with others: it follows node %s. Agree with the operators which "+
 					"cluster should continue, and stop all servers of the other", f.ID, s.Cluster().Epoch, found.Leader)
 			case errors.Is(err, cluster.ErrNotMember) && n.epochs.trouble() == nil:
-				n.alarm("node %s was given up when epoch %d began, and runs in another epoch. Agree with the operators which cluster should "+
+				n.alarm("the former %s was given up when epoch %d began, "+
+					"and runs in another epoch. Agree with the operators which cluster should "+
 					"continue, and stop all servers of the other", f.ID, s.Cluster().Epoch)
 			}
 		})

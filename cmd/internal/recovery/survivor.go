@@ -174,7 +174,7 @@ func (s *Survivor) call(ctx context.Context, but fsm.NodeID) []Reply {
 func (s *Survivor) nobodyAnswers(ctx context.Context) error {
 	for _, w := range s.call(ctx, "") { // its name may have been another machine's
 		if !off(w.Err) {
-			return fmt.Errorf("%w: node %s of the backup is running. If its cluster has a leader, no restore is needed. Otherwise recover "+
+			return fmt.Errorf("%w: the former %s is still running. If its cluster has a leader, no restore is needed. Otherwise recover "+
 				"from its disk (conclave recover), or stop its server to abandon it", ErrLives, w.Node)
 		}
 	}

@@ -18,6 +18,8 @@ import (
 type Review struct {
 	// Node is the lost node. It is empty if the backup has no settings.
 	Node fsm.NodeID
+	// Reused means that the new node has the same name.
+	Reused bool
 	// Added are the differences that were removed by adding to File, and Left are the others.
 	Added, Left []Difference
 	File        string
@@ -34,10 +36,8 @@ type Difference struct {
 // adds the restored settings to that file, from which c was loaded. It does not fail, because no setting is worth failing a restore.
 func (r Record) Review(c config.Config, file string) Review {
 	is := localised(Of(c), c)
-	review := Review{Node: fsm.NodeID(c.Node), File: file}
-	if own := r.Nodes[review.Node]; own == nil || own["witness"] != is["witness"] {
-		review.Node = r.Writer
-	}
+	review := Review{Node: r.modelFor(fsm.NodeID(c.Node), c.Witness), File: file}
+	review.Reused = review.Node == fsm.NodeID(c.Node)
 	if r.Nodes[review.Node] == nil {
 		return Review{}
 	}
@@ -63,6 +63,14 @@ func (r Record) Review(c config.Config, file string) Review {
 	return review
 }
 
+// modelFor returns the lost node of the same name and kind, or else the backup's writer.
+func (r Record) modelFor(node fsm.NodeID, witness bool) fsm.NodeID {
+	if own := r.Nodes[node]; own != nil && (own["witness"] != "") == witness {
+		return node
+	}
+	return r.Writer
+}
+
 // protection ranks tokens: a device, then a keystore that a device seals, then one with only a PIN.
 func protection(s backup.Settings) int {
 	switch {
@@ -82,16 +90,19 @@ func (r Review) String() string {
 	if r.Node == "" {
 		return withoutSettings
 	}
-	node := quote.Line(string(r.Node))
+	node := "node " + quote.Line(string(r.Node))
+	if r.Reused {
+		node = former(r.Node)
+	}
 	var lines []string
 	if len(r.Added) > 0 {
-		lines = append(lines, fmt.Sprintf("these settings of node %s in the backup were added to %s:", node, r.File))
+		lines = append(lines, fmt.Sprintf("these settings of %s in the backup were added to %s:", node, r.File))
 	}
 	for _, d := range r.Added {
 		lines = append(lines, "  "+quote.Line(d.Name+": "+d.Was))
 	}
 	if len(r.Left) == 0 {
-		lines = append(lines, fmt.Sprintf("this node's settings match those of node %s in the backup", node))
+		lines = append(lines, fmt.Sprintf("this node's settings match those of %s in the backup", node))
 	}
 	groups := map[string][]string{}
 	for _, d := range r.Left {
@@ -104,12 +115,14 @@ func (r Review) String() string {
 	}
 	for _, advice := range []string{copyIfNeeded, checkAddress, doNotCopy} {
 		if group := groups[advice]; len(group) > 0 {
-			lines = append(lines, fmt.Sprintf("warning: these settings differ from those of node %s in the backup. %s:", node, advice))
+			lines = append(lines, fmt.Sprintf("warning: these settings differ from those of %s in the backup. %s:", node, advice))
 			lines = append(lines, group...)
 		}
 	}
 	return strings.Join(lines, "\n")
 }
+
+func former(node fsm.NodeID) string { return "the former " + quote.Line(string(node)) }
 
 const (
 	copyIfNeeded = "Before you start this node, put those that you need into its settings file, and provide the files and " +

@@ -158,3 +158,11 @@ func TestARecordFitsAJoinAndExpires(t *testing.T) {
 		t.Error("the record is still offered after 91 days")
 	}
 }
+
+func TestAReusedNameIsCalledFormer(t *testing.T) {
+	for name, want := range map[string]string{"n1": "of the former n1 in", "n4": "of node n1 in"} {
+		if said, _ := restore(t, recordOf(t, plain), strings.Replace(plain, "n1", name, 1)); !strings.Contains(said, want) {
+			t.Errorf("%s reads: %s", name, said)
+		}
+	}
+}

@@ -263,7 +263,7 @@ func (r Request) Describe() string {
 	}
 	given := "none"
 	if names := r.GivenUp(); len(names) > 0 {
-		given = fmt.Sprintf("%s: they must be permanently off", strings.Join(texts(names), ", "))
+		given = fmt.Sprintf("%s: they must be permanently off", r.NameLost(texts(names)))
 	}
 	keys := "are held until a new administrator releases them"
 	if r.Begin.Complete {
@@ -287,6 +287,20 @@ func (r Request) Describe() string {
 	say("until", "%s, when your answer expires", r.Begin.Expires)
 	say("fingerprint", "%s", r.Node().Fingerprint().Spoken("\n"+strings.Repeat(" ", 15)))
 	return out.String()
+}
+
+// NameLost lists lost nodes for people. It calls them "the former" if a new machine takes the name of any of them,
+// because a custodian would otherwise be asked to confirm that the node which is to continue is off.
+func (r Request) NameLost(names []string) string {
+	next := []fsm.NodeID{r.Node().ID}
+	if r.Plan != nil {
+		next = append(next, r.Plan.Nodes...)
+	}
+	list := strings.Join(names, ", ")
+	if slices.ContainsFunc(next, func(id fsm.NodeID) bool { return slices.Contains(names, string(id)) }) {
+		return "the former " + list
+	}
+	return list
 }
 
 func texts(ids []fsm.NodeID) []string {
