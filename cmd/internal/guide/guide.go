@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
@@ -50,6 +51,8 @@ type Options struct {
 	Nodes []string
 	// StartCommand is what the operator types to start this node.
 	StartCommand string
+	// JoinCommand begins the command that joins another machine. It is nil in a pod, because pods join by themselves.
+	JoinCommand suggest.Part
 }
 
 // Guide is one run of a guided recovery or restore.
@@ -209,7 +212,7 @@ func (g *Guide) path(name string) string { return filepath.Join(g.options.Dir, n
 // say breaks lines that are wider than the terminal, except those that are meant for a shell.
 func (g *Guide) say(text string) {
 	for line := range strings.SplitSeq(text, "\n") {
-		if !strings.HasPrefix(line, "export ") {
+		if program, _, _ := strings.Cut(strings.TrimSpace(line), " "); program != "export" && program != "sudo" {
 			line = cli.Fit(g.out, line)
 		}
 		_, _ = fmt.Fprintln(g.out, line) // an error would have to go to the same stream

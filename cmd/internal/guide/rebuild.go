@@ -8,9 +8,11 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -116,14 +118,16 @@ func (g *Guide) appointment(report nodesocket.EpochReport) (string, error) {
 
 func (g *Guide) joins(ctx context.Context, report nodesocket.EpochReport) (string, error) {
 	var absent []string
-	join := "conclave join"
-	if g.restores {
-		join = "conclave join --restore-settings"
+	details := []string{"On each new machine, run its command, paste its token, and start the server.",
+		"Fill in the <PLACEHOLDERS> first. In a drill, do not use production's volumes, chat or HSM."}
+	if g.options.JoinCommand == nil {
+		details = []string{"Give each pod its token, as in: conclave help recover-pods"}
 	}
-	details := []string{"On each new machine, run " + join + ", paste its token, and start the server."}
 	for _, id := range g.nodes {
 		if _, joined := report.Members[id]; !joined {
-			absent, details = append(absent, string(id)), append(details, g.offerToken(ctx, id))
+			absent = append(absent, string(id))
+			details = append(details, g.offerToken(ctx, id))
+			details = append(details, g.joinAdvice(id)...)
 		} else if err := wholefile.Remove(g.tokenFile(id)); err != nil {
 			return "", err
 		}
@@ -132,6 +136,25 @@ func (g *Guide) joins(ctx context.Context, report nodesocket.EpochReport) (strin
 		return stepJoin.waitsFor("you to join "+strings.Join(absent, ", "), details...), nil
 	}
 	return "", nil
+}
+
+// joinAdvice returns a node's join command, and the values that help to fill in its placeholders.
+func (g *Guide) joinAdvice(node fsm.NodeID) []string {
+	command := g.options.JoinCommand
+	if command == nil {
+		return nil
+	}
+	var record *savedsettings.Record
+	if g.restores {
+		command = command.With("--restore-settings")
+		record = savedsettings.Parse(savedsettings.Kept(g.cfg.DataDir, time.Now()))
+	}
+	join := savedsettings.JoinFor(node, record, g.cfg)
+	lines := []string{"  " + slices.Concat(command, join.Flags).String()}
+	for _, note := range join.Notes {
+		lines = append(lines, "  "+note)
+	}
+	return lines
 }
 
 // sealed returns a line for each of the nodes that waits for shares.

@@ -85,6 +85,17 @@ func (d *draftFlags) startCommand() string {
 	return suggest.Command("conclave server --config %s", d.path())
 }
 
+// joinCommand begins the command that joins a machine which is installed like this one. It returns nil in a pod.
+func (d *draftFlags) joinCommand() suggest.Part {
+	if os.Getenv(pauseVariable) != "" {
+		return nil
+	}
+	if d.packaged() {
+		return suggest.Args("sudo -u conclave conclave join")
+	}
+	return suggest.Args("conclave join --config <FILE>")
+}
+
 // load returns the node's settings, after writing them if the file does not exist. An existing file is never changed.
 func (d *draftFlags) load(cmd *cobra.Command) (config.Config, error) {
 	_, err := os.Lstat(d.path())

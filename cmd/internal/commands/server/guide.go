@@ -36,6 +36,7 @@ func (f *guideFlags) register(cmd *cobra.Command) {
 func (f *guideFlags) guide(cmd *cobra.Command, settings *draftFlags, reason string, complete bool) (*guide.Guide, error) {
 	if f.Dir != "" {
 		f.Reason, f.Complete, f.StartCommand = reason, complete, settings.startCommand()
+		f.JoinCommand = settings.joinCommand()
 		return guide.New(f.Options, cmd.ErrOrStderr())
 	}
 	if f.Admin != "" || f.AdminRequest != "" || len(f.Nodes) > 0 {
