@@ -28,7 +28,7 @@ var Contents = []Section{
 	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
 	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
 	{"Operations", "operations", []string{"containers", "datacenters", "devices", "backup", "upgrade", "monitoring"}},
-	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery"}},
+	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
 		"policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats",

@@ -149,9 +149,10 @@ func (d *decade) runRestoreGuide(collected string) {
 	guide := filepath.Join(d.desk.dir, "recovery")
 	backup := strings.TrimSpace(d.types(restoring, "backup verify --field file "+collected).out)
 	_, productionFlags, _ := strings.Cut(d.onMachine(d.taken["conclave join"], first), "conclave join")
-	runbook := manualtest.Read(d.t, "recovery.md#cluster-lost")
+	runbook := manualtest.Read(d.t, "cluster-lost.md")
 	runbook.Command("backup verify")
-	restore := runbook.Line() + productionFlags
+	restore, _, _ := strings.Cut(runbook.Line(), " --datacenter")
+	restore += productionFlags
 	for _, n := range d.nodes {
 		restore += " --log " + filepath.Join(collected, n.id)
 	}

@@ -109,7 +109,7 @@ func (o *sitter) agrees() {
 // begins starts the guide, and brings it the answers. From here on, both runbooks share their steps.
 func (g *guided) begins() {
 	g.t.Helper()
-	g.book = manualtest.Open(g.t, "recovery.md#finish-recovery")
+	g.book = manualtest.Open(g.t, "cluster-lost.md#finish-recovery")
 	shown := g.operator.runs(g.command...).sees("needs 2 of alice, bob, carol")
 	g.words = wordsIn(g.t, shown)
 	g.c.admin.refuses(g.t, 1, "another guide is running", g.command...)
@@ -119,7 +119,9 @@ func (g *guided) begins() {
 		command := g.by(who, answer)
 		person.runs(command...).hears(g.words, "the operator")
 		person.agrees()
-		person.answers(yesOrNo, "yes") // the lost nodes are off
+		if asked := person.answers(yesOrNo, "yes"); !strings.Contains(oneLine(asked), "off: the former m1, m2") {
+			g.t.Errorf("the question does not tell the lost nodes from the new ones:\n%s", asked)
+		}
 		person.sees("Send " + who + ".answer")
 		person.sees("Waiting for the operator")
 		if g.inTurn && who == "bob" {
@@ -156,12 +158,25 @@ func (g *guided) rebuilds(first *member, names ...string) {
 	c.admin.refuses(t, 4, "was revoked", "key", "list")
 
 	join := g.line("conclave join")
+	restores := g.command[0] == "restore"
+	model := "this node"
+	if restores {
+		model = "the former " + names[1]
+	}
+	printed := g.operator.sees("For comparison, the settings of " + model)
+	printed = strings.Replace(printed, "--pkcs11-module", "--tpm", 1) // a device takes the place of the TPM
+	for _, flag := range regexp.MustCompile(`--[a-z-]+`).FindAllString(join, -1) {
+		wanted := flag != "--restore-settings" || restores
+		if strings.Contains(printed, flag) != wanted {
+			t.Errorf("the runbook and the guide disagree about %s:\n%s", flag, printed)
+		}
+	}
 	g.line("sudo systemctl")
 	var shown []string
 	for _, name := range names {
 		n, flags := c.bareMachine(t, name)
 		token := read(t, filepath.Join(g.dir, name+".token"))
-		shown = append(shown, wordsIn(t, c.admin.input(token).ok(t, append(g.by("operator", join), flags...)...).out))
+		shown = append(shown, wordsIn(t, c.admin.input(token).ok(t, append(g.by("operator", onBareMachine(join, n)), flags...)...).out))
 		c.nodes = append(c.nodes, n)
 	}
 	g.people["alice"].sees("the operator to start")
@@ -197,6 +212,28 @@ func (c *ownCluster) bareMachine(t *testing.T, name string) (*member, []string) 
 	addrs := free(t, 2)
 	n := &member{id: name, api: addrs[0], dir: filepath.Join(c.dir, "new-"+name)}
 	return n, []string{"--config", n.config(), "--data-dir", n.data(), "--api", addrs[0], "--cluster", addrs[1]}
+}
+
+// onBareMachine adapts the production flags of a command to a machine that has no volumes, TPM or chat.
+func onBareMachine(line string, n *member) string {
+	return strings.NewReplacer("/mnt/pin", n.dir, "/mnt/backups", filepath.Join(n.dir, "backups"),
+		" --tpm /dev/tpmrm0", "", " --chat-url-file /etc/conclave/chat.url", "").Replace(line)
+}
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+// savesBackups waits for the first backup of each node, before which none of them may have reported a failure.
+func (c *ownCluster) savesBackups(t *testing.T) {
+	t.Helper()
+	failure := regexp.MustCompile(`.*(the backup failed|backup-failed|keys-not-backed-up).*`)
+	for _, n := range c.nodes {
+		if err := c.servers[n.id].Await(t.Context(), time.Minute, "backup saved"); err != nil {
+			t.Fatal(err)
+		}
+		if line := failure.FindString(c.servers[n.id].Output()); line != "" {
+			t.Errorf("%s: %s", n.id, line)
+		}
+	}
 }
 
 // signs releases the keys, and compares the number of commands with what the page says.

@@ -142,10 +142,10 @@ func TestAllIsLost(t *testing.T) {
 	}
 
 	backup := filepath.Join(c.admin.dir, "nightly.backup")
-	g := c.guided(t, manualtest.Excerpt(t, "recovery.md#cluster-lost", "", "restore"), "nightly.backup", backup, "collected/", kept)
+	g := c.guided(t, manualtest.Open(t, "cluster-lost.md"), "nightly.backup", backup, "collected/", kept)
 	c.admin.ok(t, g.by("operator", g.line("conclave backup verify"))...)
 	first, flags := c.bareMachine(t, "m1")
-	g.command = append(g.by("operator", g.line("conclave restore")), flags...)
+	g.command = append(g.by("operator", onBareMachine(g.line("conclave restore"), first)), flags...)
 	c.admin.refuses(t, 1, "no such file", swap(swap(g.command, backup, "absent.backup"), "m1", "mistyped")...) // leaves no settings
 	move(t, filepath.Join(c.admin.dir, "alice.rehearsed"), filepath.Join(g.dir, "rehearsed.answer"))
 	g.operator.runs(g.command...).sees("has signed another request")
@@ -155,6 +155,7 @@ func TestAllIsLost(t *testing.T) {
 	move(t, filepath.Join(c.admin.dir, "bob.rehearsed"), filepath.Join(g.people["bob"].dir, "bob.answer"))
 	g.begins()
 	g.rebuilds(first, "m2", "m3")
+	c.savesBackups(t)
 	if log := string(read(t, filepath.Join(g.dir, "recovery.log"))); !strings.Contains(log, "applied again: key.compromise of key/stolen") {
 		t.Errorf("what was revoked after the backup: %s", log)
 	}

@@ -122,7 +122,7 @@ func TestAllProtectionLevelsInOneCluster(t *testing.T) {
 	c.admin.refuses(t, 1, "this is a different TPM", "server", "--config", first.config())
 	move(t, first.data(), disk)
 
-	book := manualtest.Excerpt(t, "recovery.md#cluster-lost", "restore", "")
+	book := manualtest.Open(t, "recovery.md#recovery-variants")
 	c.nodes, c.admin = c.nodes[:1], c.admin.at(first.api)
 	c.answered(t, book, c.admin.ok(t, book.Args("restore", "n1.yaml", first.config())...), "--give-up", "m1,m2,m3")
 	c.admin.ok(t, book.Args("restore", "n1.yaml", first.config())...)

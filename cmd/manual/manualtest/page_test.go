@@ -56,7 +56,9 @@ func calls(t *testing.T) (all [][]string) {
 	t.Helper()
 	needs := map[string]int{"Open": 1, "Page": 1, "Says": 2, "Excerpt": 3}
 	var nodes []ast.Node
-	for _, pattern := range []string{"cmd/e2e", "cmd/e2e/*", "cmd/internal/commands", "cmd/internal/commands/custody", "interop/*"} {
+	for _, pattern := range []string{
+		"cmd/e2e", "cmd/e2e/*", "cmd/internal/autobackup", "cmd/internal/commands", "cmd/internal/commands/custody", "interop/*",
+	} {
 		names, err := filepath.Glob(filepath.Join("..", "..", "..", pattern, "*_test.go"))
 		if err != nil || len(names) == 0 {
 			t.Fatalf("no tests in %s: %v", pattern, err)
