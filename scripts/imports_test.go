@@ -61,7 +61,7 @@ var leaves = []string{
 	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
 	"cluster/descriptors",
 	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits", "internal/hmackey",
-	"internal/progress", "internal/stall", "internal/pgpcert",
+	"internal/progress", "internal/stall", "internal/pgpcert", "internal/lazyregexp",
 }
 
 // within reports whether pkg is one of the folders, or below one.

@@ -8,13 +8,13 @@ package manual
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
 
 	"github.com/conclave-vault/conclave/docs"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Page is one page of the manual, or a part of one that is a topic too.
@@ -87,10 +87,10 @@ type writer struct {
 }
 
 var (
-	heading   = regexp.MustCompile(`^(#+) (.*)`)
-	item      = regexp.MustCompile(`^( *(?:[-*]|\d+\.) +)(.*)`)
-	bold      = regexp.MustCompile("(`[^`]*`)|[*][*]") // the stars go, unless they are code
-	separator = regexp.MustCompile(`^\|[-| :]+\|$`)
+	heading   = lazyregexp.New(`^(#+) (.*)`)
+	item      = lazyregexp.New(`^( *(?:[-*]|\d+\.) +)(.*)`)
+	bold      = lazyregexp.New("(`[^`]*`)|[*][*]") // the stars go, unless they are code
+	separator = lazyregexp.New(`^\|[-| :]+\|$`)
 )
 
 func (w *writer) line(line string) {
@@ -138,7 +138,7 @@ func (w *writer) line(line string) {
 }
 
 // remark is what follows a command on its line.
-var remark = regexp.MustCompile(`^( *)(\S.*?) {2,}# (.*)$`)
+var remark = lazyregexp.New(`^( *)(\S.*?) {2,}# (.*)$`)
 
 // Command breaks a command that is wider than the terminal so that it can be copied all the same: between words, with a backslash, and what is said about it first.
 func Command(line string, columns int) string {
@@ -193,7 +193,7 @@ func shellWords(text string) (words []string) {
 	return append(words, word)
 }
 
-var link = regexp.MustCompile(`\[([^\]]+)\]\(([^)]+)\)`)
+var link = lazyregexp.New(`\[([^\]]+)\]\(([^)]+)\)`)
 
 // flush writes what was collected, in lines that fit.
 func (w *writer) flush() {

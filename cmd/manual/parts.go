@@ -2,9 +2,10 @@ package manual
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // PartMark begins the line below a "##" heading that makes its section a topic of its own: <!-- topic: NAME -->.
@@ -42,7 +43,7 @@ func (p *Page) findParts() {
 	}
 }
 
-var punctuation = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+var punctuation = lazyregexp.New(`[^\p{L}\p{N} _-]`)
 
 // Anchor returns the name that GitHub gives to a heading.
 func Anchor(heading string) string {

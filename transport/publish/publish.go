@@ -13,12 +13,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/rest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -36,7 +36,7 @@ const (
 	maxWarning = 500
 )
 
-var path = regexp.MustCompile(`^` + Prefix + `([A-Za-z0-9][^/]*(?:/[A-Za-z0-9][^/]*)*)/([-.].*)$`)
+var path = lazyregexp.New(`^` + Prefix + `([A-Za-z0-9][^/]*(?:/[A-Za-z0-9][^/]*)*)/([-.].*)$`)
 
 // New makes the door to a node, or to a cluster.
 func New(conn grpc.ClientConnInterface) http.Handler {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -23,7 +23,7 @@ func syntaxError(err error) error {
 
 // safeParts matches the position in an error of protojson, and the part of the cause that is known to hold no value.
 // The library has no typed errors. If its wording changes, callers lose detail, but still see no value.
-var safeParts = regexp.MustCompile(`^[^("]*(\(line \d+:\d+\)): (` +
+var safeParts = lazyregexp.New(`^[^("]*(\(line \d+:\d+\)): (` +
 	`(?:unknown field|duplicate field|duplicate map key) "[^"]{0,80}"|` +
 	`invalid value for \w+ field \w+|invalid [\w.]+ value|[\w.]+ value out of range|` +
 	`error parsing "\w+", oneof [\w.]+ is already set)?`)

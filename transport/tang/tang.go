@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -29,7 +30,9 @@ const Prefix = "/" + fsm.TangKeys
 const maxBody = 4096
 
 // path allows more than one slash before the operation, because Clevis appends to a URL as it was written.
-var path = regexp.MustCompile(`^` + Prefix + `([A-Za-z0-9][\w.-]{0,255})/+(adv|rec)(?:/([\w-]{0,128}))?$`)
+var path = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^` + Prefix + `([A-Za-z0-9][\w.-]{0,255})/+(adv|rec)(?:/([\w-]{0,128}))?$`)
+})
 
 type server struct {
 	pipeline *pipeline.Pipeline
@@ -51,7 +54,7 @@ type request struct {
 }
 
 func parsePath(text string) (q request, ok bool) {
-	parts := path.FindStringSubmatch(text)
+	parts := path().FindStringSubmatch(text)
 	if parts == nil {
 		return request{}, false
 	}

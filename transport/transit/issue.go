@@ -12,7 +12,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
@@ -105,7 +105,7 @@ func (r authority) order(csr certname.Requested) order {
 	return o
 }
 
-var otherSAN = regexp.MustCompile(`^([0-9.]+);(?i:UTF-?8):(.+)$`)
+var otherSAN = lazyregexp.New(`^([0-9.]+);(?i:UTF-?8):(.+)$`)
 
 // maxNames bounds the work on a stranger's request. The cluster's own limit is lower.
 const maxNames = 1000

@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -169,7 +169,7 @@ func (r authority) readCertificate(ctx context.Context) (any, error) {
 	return answer, err
 }
 
-var serialNumber = regexp.MustCompile(`^[0:-]*[1-9a-fA-F][0-9a-fA-F:-]*$`)
+var serialNumber = lazyregexp.New(`^[0:-]*[1-9a-fA-F][0-9a-fA-F:-]*$`)
 
 func (r authority) revoke(ctx context.Context) (any, error) {
 	order := &vaultpb.RevokeIssuedRequest{RequestId: newID(), Name: r.name, Serial: r.text("serial_number"), Certificate: r.text("certificate"), Reason: "revoked by Vault's API"}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -48,15 +49,15 @@ func ofKind(kind string) func(string) (string, error) {
 }
 
 var (
-	placeholder = regexp.MustCompile(`\{[a-z0-9-]+\}`)
+	placeholder = lazyregexp.New(`\{[a-z0-9-]+\}`)
 	// These match the beginning of a pattern, up to a place in a host's name, in a URI's authority, in its scheme, or in a URI like a URN.
-	inHost      = regexp.MustCompile(`^(email|upn):.*@|://[^/]*$`)
-	inAuthority = regexp.MustCompile(`^uri:[^:]*://[^/?#]*$`)
-	inScheme    = regexp.MustCompile(`^uri:[^:]*$`)
-	inOpaque    = regexp.MustCompile(`^uri:[^:]*:($|[^/])`)
+	inHost      = lazyregexp.New(`^(email|upn):.*@|://[^/]*$`)
+	inAuthority = lazyregexp.New(`^uri:[^:]*://[^/?#]*$`)
+	inScheme    = lazyregexp.New(`^uri:[^:]*$`)
+	inOpaque    = lazyregexp.New(`^uri:[^:]*:($|[^/])`)
 	// typed matches the part of a pattern that says of which attribute or otherName it is.
-	typed       = regexp.MustCompile(`^(subject:[^=*{]+=|other:[0-9.]+;)`)
-	patternPart = regexp.MustCompile(`\*\*|\*|\{[a-z0-9-]+\}|[^*{}]+|.`)
+	typed       = lazyregexp.New(`^(subject:[^=*{]+=|other:[0-9.]+;)`)
+	patternPart = lazyregexp.New(`\*\*|\*|\{[a-z0-9-]+\}|[^*{}]+|.`)
 )
 
 func isASCII(s string) bool {

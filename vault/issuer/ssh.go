@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -31,7 +31,7 @@ const maxSSHLine = 64 << 10
 var (
 	sshExtensions = []string{"permit-pty", "permit-port-forwarding", "permit-agent-forwarding", "permit-X11-forwarding", "permit-user-rc", "no-touch-required"}
 	// account has no comma and no wildcard, which some releases of sshd take for a list or a pattern.
-	account = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._@+-]{0,127}$`)
+	account = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9._@+-]{0,127}$`)
 )
 
 func normalAccount(value string) (string, error) {

@@ -6,13 +6,13 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
@@ -22,7 +22,7 @@ import (
 const maxContextsBytes = 1 << 20
 
 // contextName has no "=", so that a name is never mistaken for a pair of an encryption context.
-var contextName = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._@-]*$`)
+var contextName = lazyregexp.New(`^[\pL\pN][\pL\pM\pN._@-]*$`)
 
 // isContextName counts the characters itself. A repeat count in the pattern would copy the Unicode tables once for each character, which
 // takes a fifth of the time that the program needs to start.

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/document"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -199,9 +199,9 @@ func yamlLiteral(v any) (*yaml.Node, error) {
 // plainText is what no version of YAML reads as anything but text: a word that begins with a letter, without a colon or a
 // comment's sign. misread are the words among these that some version takes for a truth value, null or a number.
 var (
-	plainText = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_./+-]*$`)
-	misread   = regexp.MustCompile(`(?i)^(y|n|yes|no|on|off|true|false|null|nan|inf|infinity)$`)
-	blockText = regexp.MustCompile(`^([!-~][ -~]*\n)*[!-~][ -~]*\n?$`)
+	plainText = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_./+-]*$`)
+	misread   = lazyregexp.New(`(?i)^(y|n|yes|no|on|off|true|false|null|nan|inf|infinity)$`)
+	blockText = lazyregexp.New(`^([!-~][ -~]*\n)*[!-~][ -~]*\n?$`)
 )
 
 // yamlText is a text that stays one: quoted unless it is a plain word, because readers of YAML 1.1 take "on" for true, "1:30" for 90

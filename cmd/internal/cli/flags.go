@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/duration"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -39,7 +39,7 @@ func SplitPairs(flag string, args []string) ([]*vaultpb.Label, error) {
 }
 
 // nextPair is where an argument goes on with what looks like another name=value.
-var nextPair = regexp.MustCompile(`\\?, *[\w.:/-]+=`)
+var nextPair = lazyregexp.New(`\\?, *[\w.:/-]+=`)
 
 // checkPairs refuses two pairs in one flag. Other programs take a=b,c=d for two. Here it would be one, and a deny or a filter would miss in silence.
 // A comma that belongs to the value is written \, where it looks like that, and the backslash is taken out.

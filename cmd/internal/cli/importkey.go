@@ -3,10 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
-	"regexp"
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -49,7 +49,7 @@ func ImportKeyFile(k *vaultpb.ImportKeyReply) string {
 	return k.GetPublicKey()
 }
 
-var wrappingLine = regexp.MustCompile(`(?m)^\s*Wrap as ([a-z0-9+-]+)(?:, for a device that imports ([a-z0-9-]+))?\.`)
+var wrappingLine = lazyregexp.New(`(?m)^\s*Wrap as ([a-z0-9+-]+)(?:, for a device that imports ([a-z0-9-]+))?\.`)
 
 // ImportKey is what ImportKeyFile says.
 type ImportKey struct {

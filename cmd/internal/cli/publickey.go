@@ -7,7 +7,6 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
-	"regexp"
 
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	"golang.org/x/crypto/cryptobyte"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -45,9 +45,9 @@ func ParsePublicKey(file []byte, whose string) ([]byte, error) {
 
 var (
 	errSeveralKeys = errors.New("the file must contain one key and nothing else")
-	SshKey         = regexp.MustCompile(`(ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
+	SshKey         = lazyregexp.New(`(ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 	// keyLine is a line of authorized_keys that is neither empty nor a comment.
-	keyLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
+	keyLine = lazyregexp.New(`(?m)^[ \t]*[^#\s]`)
 )
 
 func PublicKeyOf(file []byte) ([]byte, error) {

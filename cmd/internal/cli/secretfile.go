@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // privatePEM finds a key anywhere in a file: tools write parameters, attributes or a chain before it.
-var privatePEM = regexp.MustCompile(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
+var privatePEM = lazyregexp.New(`(BEGIN|END) [A-Z0-9 ]*PRIVATE KEY`)
 
 // secretMarks stand in the first 64 bytes of files with secrets.
 var secretMarks = []string{

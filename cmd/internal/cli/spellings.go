@@ -1,11 +1,12 @@
 package cli
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Renaming is one renamed command or group of commands, without the program's name.
@@ -74,7 +75,7 @@ func cutCommand(c *cobra.Command, args []string, command string) (rest []string,
 }
 
 // grantID matches the id of a grant. No action or role has this form.
-var grantID = regexp.MustCompile(`^[0-9a-f]{16}$`)
+var grantID = lazyregexp.New(`^[0-9a-f]{16}$`)
 
 // keepGrantee lets "grant WHO ACTIONS PATH" grant even if WHO is the name of a subcommand, such as a user who is called "list".
 // The only subcommand that takes two arguments is "remove", and those are ids.

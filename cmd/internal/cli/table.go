@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
@@ -55,7 +55,7 @@ func (e *Env) Look() Look {
 }
 
 // ownIdentity is who has an identity of a cluster: whoever reads a table knows which cluster he asked.
-var ownIdentity = regexp.MustCompile(`^spiffe://[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}/`)
+var ownIdentity = lazyregexp.New(`^spiffe://[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}/`)
 
 // Cell is a value on one line.
 func (l Look) Cell(v any) string {

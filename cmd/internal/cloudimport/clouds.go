@@ -3,11 +3,11 @@ package cloudimport
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // cloud is what differs between the clouds. Its tables follow the vendors' documentation of key import.
@@ -16,7 +16,7 @@ type cloud struct {
 	// methods are the cloud's names of the wrappings that it takes for a key, the default first. bits is the size of the wrapping key.
 	methods func(a hsm.Algorithm, bits int) []method
 	// destination matches the cloud's identifier; its groups are passed to command.
-	destination *regexp.Regexp
+	destination *lazyregexp.Regexp
 	identifier  string                        // what the destination is, for errors
 	download    string                        // how to get a wrapping key that fits, for errors
 	request     func(p Plan, m method) string // how to get a wrapping key for a method; nil if the cloud has only one
@@ -65,7 +65,7 @@ var clouds = map[fsm.Cloud]cloud{
 			}
 			return []method{{"RSAES_OAEP_SHA_256", hsm.FormOAEP}, {"RSAES_OAEP_SHA_1", hsm.FormOAEPSHA1}}
 		},
-		destination: regexp.MustCompile(`^(?:` + awsARNPrefix + `)?` + awsKeyID + `$`),
+		destination: lazyregexp.New(`^(?:` + awsARNPrefix + `)?` + awsKeyID + `$`),
 		identifier:  "the ARN or ID of the KMS key",
 		download:    "the console's zip file, or the JSON of aws kms get-parameters-for-import --wrapping-key-spec RSA_4096",
 		request: func(_ Plan, m method) string {
@@ -96,7 +96,7 @@ var clouds = map[fsm.Cloud]cloud{
 			hsm.RSA4096OAEP:    {imp: "--kty RSA --ops encrypt decrypt wrapKey unwrapKey"},
 		},
 		methods: func(hsm.Algorithm, int) []method { return []method{{azureMechanism, hsm.FormRSASHA1}} },
-		destination: regexp.MustCompile(
+		destination: lazyregexp.New(
 			`^https://([A-Za-z0-9][A-Za-z0-9-]*)\.(?:[a-z0-9]+\.)?(vault|managedhsm)\.[a-z.-]+(?::443)?/keys/[A-Za-z0-9-]+/[0-9A-Fa-f]{32}$`),
 		identifier: "the kid of the key exchange key, https://VAULT.vault.azure.net/keys/NAME/VERSION",
 		download:   "the JSON of az keyvault key create --kty RSA-HSM --size 4096 --ops import, or the file of az keyvault key download",
@@ -134,7 +134,7 @@ var clouds = map[fsm.Cloud]cloud{
 			}
 			return append(all, method{rsa + "SHA256", hsm.FormOAEP})
 		},
-		destination: regexp.MustCompile(`^projects/(\w[\w.:-]*)/locations/(\w[\w-]*)/keyRings/([\w-]+)/importJobs/([\w-]+)$`),
+		destination: lazyregexp.New(`^projects/(\w[\w.:-]*)/locations/(\w[\w-]*)/keyRings/([\w-]+)/importJobs/([\w-]+)$`),
 		identifier:  "the name of the import job, projects/PROJECT/locations/LOCATION/keyRings/RING/importJobs/JOB",
 		download:    "the output of gcloud kms import-jobs describe, or the console's PEM file",
 		request: func(p Plan, m method) string {
@@ -177,7 +177,7 @@ func googleKey(purpose, algorithm string) keyType {
 	}
 }
 
-var notInNames = regexp.MustCompile(`[^A-Za-z0-9]+`)
+var notInNames = lazyregexp.New(`[^A-Za-z0-9]+`)
 
 // nameThere proposes a name for the cloud's key. Azure and Google allow neither slashes nor dots.
 func nameThere(name string, limit int) string {

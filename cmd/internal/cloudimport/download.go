@@ -12,7 +12,6 @@ import (
 	"io"
 	"math/big"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -147,10 +147,10 @@ func (k azureKey) download() (download, error) {
 
 var (
 	// inArchive matches the console's present names, such as WrappingPublicKey.bin, and its earlier ones, such as wrappingKey_ID_TIME.
-	inArchive = regexp.MustCompile(`^(wrapping|importtoken|readme)`)
-	awsMethod = regexp.MustCompile(`RSA(ES_OAEP|_AES_KEY_WRAP)_SHA_(256|1)|RSAES_PKCS1_V1_5|SM2PKE`)
-	awsKeyARN = regexp.MustCompile(awsARNPrefix + awsKeyID)
-	awsBareID = regexp.MustCompile(awsKeyID)
+	inArchive = lazyregexp.New(`^(wrapping|importtoken|readme)`)
+	awsMethod = lazyregexp.New(`RSA(ES_OAEP|_AES_KEY_WRAP)_SHA_(256|1)|RSAES_PKCS1_V1_5|SM2PKE`)
+	awsKeyARN = lazyregexp.New(awsARNPrefix + awsKeyID)
+	awsBareID = lazyregexp.New(awsKeyID)
 )
 
 // readAWSArchive reads the zip file of AWS's console. Its README has no specified format, so it is only searched for a key and a wrapping.
@@ -197,7 +197,7 @@ func readEntry(f *zip.File) ([]byte, error) {
 }
 
 // only returns what a pattern matches in a text, if all matches are the same.
-func only(pattern *regexp.Regexp, text string) string {
+func only(pattern *lazyregexp.Regexp, text string) string {
 	if found := slices.Compact(pattern.FindAllString(text, -1)); len(found) == 1 {
 		return found[0]
 	}

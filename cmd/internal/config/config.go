@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/softfile"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -448,7 +448,7 @@ const (
 )
 
 // envName is a portable name of an environment variable.
-var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+var envName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 
 func (p PKCS11) validate(kind string) error {
 	empty := p.Module == "" && p.Token == "" && p.Serial == "" && p.Sessions == 0 && len(p.Environment) == 0

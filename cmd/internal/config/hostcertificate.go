@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // HostCertificate is an operator's certificate for the API and KMIP ports.
@@ -18,7 +19,7 @@ type HostCertificate struct {
 	Key string `yaml:"key"`
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*$`)
+var hostName = lazyregexp.New(`^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*$`)
 
 func hostCertificates(all []HostCertificate) error {
 	var errs []error

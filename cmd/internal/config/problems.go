@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -53,7 +53,7 @@ func apart(err error) []string {
 }
 
 // fieldPath is how a complaint names its field: first.
-var fieldPath = regexp.MustCompile(`^([a-z0-9_-]+(?:\.[a-z0-9_-]+)*)(?::| )`)
+var fieldPath = lazyregexp.New(`^([a-z0-9_-]+(?:\.[a-z0-9_-]+)*)(?::| )`)
 
 // withLine puts the line of the field that a complaint begins with before it; of the nearest field above if it is missing.
 func withLine(doc *yaml.Node, complaint string) string {

@@ -3,9 +3,10 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Syslog is a receiver of RFC 5424 over TLS.
@@ -40,7 +41,7 @@ const (
 )
 
 // receiverName is part of a file's name.
-var receiverName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
+var receiverName = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
 
 func receivers(all []Syslog) error {
 	if len(all) > maxReceivers {

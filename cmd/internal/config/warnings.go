@@ -3,12 +3,12 @@ package config
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -42,9 +42,9 @@ func Warnings(path string) (all []string) {
 }
 
 var (
-	shellSyntax = regexp.MustCompile(`^~|\$[A-Za-z_{]`)
-	zero        = regexp.MustCompile(`^0[a-z]*$`)
-	minutes     = regexp.MustCompile(`^[1-9][0-9]*m$`)
+	shellSyntax = lazyregexp.New(`^~|\$[A-Za-z_{]`)
+	zero        = lazyregexp.New(`^0[a-z]*$`)
+	minutes     = lazyregexp.New(`^[1-9][0-9]*m$`)
 )
 
 const (
@@ -55,7 +55,7 @@ const (
 // misreadings are valid values with which a node keeps fewer records or backups than their author probably meant.
 var misreadings = []struct {
 	setting string
-	value   *regexp.Regexp
+	value   *lazyregexp.Regexp
 	reading string
 }{
 	{"backup.keep", zero, meansDefault},

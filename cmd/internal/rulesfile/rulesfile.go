@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,11 +14,12 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 // privateInDescriptor finds an xprv in any of its versions before it is sent to a cluster.
-var privateInDescriptor = regexp.MustCompile(`\b[A-Za-z]prv[0-9A-Za-z]{20}`)
+var privateInDescriptor = lazyregexp.New(`\b[A-Za-z]prv[0-9A-Za-z]{20}`)
 
 // File is a wallet's rules as people write them. The cluster checks what they mean.
 type File struct {

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -17,10 +17,10 @@ const oddSpace = `[\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{3000}]`
 
 var (
 	// misplacedSpace finds one where YAML needs a plain space: in the indentation, next to punctuation, or at the end of a line.
-	misplacedSpace = regexp.MustCompile(`(?:^|[-:,\[{])[ \t]*(` + oddSpace + `)|(` + oddSpace + `)[ \t]*(?:$|[:,\]}#])`)
-	indentingTab   = regexp.MustCompile(`^[ -]*\t`)
+	misplacedSpace = lazyregexp.New(`(?:^|[-:,\[{])[ \t]*(` + oddSpace + `)|(` + oddSpace + `)[ \t]*(?:$|[:,\]}#])`)
+	indentingTab   = lazyregexp.New(`^[ -]*\t`)
 	// freeText may have any character.
-	freeText = regexp.MustCompile(`"(?:\\.|[^"\\])*"|'[^']*'|(?:^|[ \t])#.*`)
+	freeText = lazyregexp.New(`"(?:\\.|[^"\\])*"|'[^']*'|(?:^|[ \t])#.*`)
 )
 
 // WithOddSpace adds to the error of a file the first no-break space, or the like, that stands where a plain space belongs. Such a space

@@ -9,11 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
@@ -24,12 +24,12 @@ const maxValues = 2_000_000
 const maxExpanded = 64 << 20
 
 // longTagPrefix finds a %TAG directive whose prefix, which is copied into every value that uses it, is longer than any real one.
-var longTagPrefix = regexp.MustCompile(`%TAG[ \t]+\S+[ \t]+\S{128}`)
+var longTagPrefix = lazyregexp.New(`%TAG[ \t]+\S+[ \t]+\S{128}`)
 
 // unquoted finds a value such as @group or *.example.com, and badStart matches what the parser, which has no typed errors, says of it.
 var (
-	unquoted = regexp.MustCompile(`(?m)^[^#\n]*?(?:[:-] +|[\[,] *)([@*][^\s,\]}]*)`)
-	badStart = regexp.MustCompile(`cannot start any token|expected alphabetic or numeric character|unknown anchor`)
+	unquoted = lazyregexp.New(`(?m)^[^#\n]*?(?:[:-] +|[\[,] *)([@*][^\s,\]}]*)`)
+	badStart = lazyregexp.New(`cannot start any token|expected alphabetic or numeric character|unknown anchor`)
 )
 
 // ErrDocuments is returned for a file with several YAML documents.

@@ -3,19 +3,19 @@ package approval
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/btcsuite/btcd/btcutil/base58"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 var (
 	// multisig matches a descriptor in the one spelling that nodes store. Any other text is shown as it is.
-	multisig = regexp.MustCompile(`^wsh\(sortedmulti\((\d{1,2})((?:,(?:\[[0-9a-fh'/]+\])?[xt]pub\w{107}/<0;1>/\*)+)\)\)#\w{8}$`)
+	multisig = lazyregexp.New(`^wsh\(sortedmulti\((\d{1,2})((?:,(?:\[[0-9a-fh'/]+\])?[xt]pub\w{107}/<0;1>/\*)+)\)\)#\w{8}$`)
 
 	// electrumVersions turn an xpub into a Zpub, and a tpub into a Vpub (SLIP-132).
 	electrumVersions = map[string]string{"\x04\x88\xb2\x1e": "\x02\xaa\x7e\xd3", "\x04\x35\x87\xcf": "\x02\x57\x54\x83"}

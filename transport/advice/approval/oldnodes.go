@@ -1,11 +1,11 @@
 package approval
 
 import (
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -43,7 +43,7 @@ func splitWhy(r *vaultpb.ChangeRequest) (stored, differences string) {
 }
 
 // replacedAddress matches a change of one of the two fields that hold a single address.
-var replacedAddress = regexp.MustCompile(`^(?:rescue|chains\[(.*?)\]\.tokens\[(.+)\]\.contract) changes from "(\w+)" to "(\w+)"$`)
+var replacedAddress = lazyregexp.New(`^(?:rescue|chains\[(.*?)\]\.tokens\[(.+)\]\.contract) changes from "(\w+)" to "(\w+)"$`)
 
 // printedChanges gives those differences of a wallet's rules their types that deserve a warning. The others stay as they are.
 func printedChanges(differences string) (all []fsm.RuleChange) {

@@ -1,13 +1,13 @@
 package sheet
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -85,12 +85,12 @@ var Keys = []Column[*vaultpb.Key]{
 
 // valueLike matches what a spreadsheet would convert to a number, a date, a time or a truth value: 007, 1e5, 2026/01, mar-1, true.
 // Spreadsheets differ by locale, so it matches a little more than any one of them converts.
-var valueLike = func() *regexp.Regexp {
+var valueLike = func() *lazyregexp.Regexp {
 	const (
 		months = `jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|(nov|dec)(ember)?`
 		filler = `[\s\p{Z}\p{Sc}.,:/%()+-]|` + months
 	)
-	return regexp.MustCompile(`(?i)^(\s*(true|false)\s*|(` + filler + `)*\p{Nd}(\p{Nd}|[et][+-]?\d|[ap]m|` + filler + `)*)$`)
+	return lazyregexp.New(`(?i)^(\s*(true|false)\s*|(` + filler + `)*\p{Nd}(\p{Nd}|[et][+-]?\d|[ap]m|` + filler + `)*)$`)
 }()
 
 // text is for a cell that users choose. It marks the cell as text where a spreadsheet would lose its spelling.

@@ -5,12 +5,12 @@ package sheet
 import (
 	"encoding/csv"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/quote"
 )
 
@@ -70,7 +70,7 @@ func (w *Writer[T]) Write(to io.Writer, rows []T) error {
 }
 
 // formula finds where a spreadsheet would begin one: at the start of a cell, or after a semicolon, at which many of them divide cells.
-var formula = regexp.MustCompile(`(^|;)([\s\p{Z}"]*[=+\-@＝＋－＠])`)
+var formula = lazyregexp.New(`(^|;)([\s\p{Z}"]*[=+\-@＝＋－＠])`)
 
 // inert returns a text that no spreadsheet runs. Anyone who may describe a key chooses these texts, and an auditor opens them.
 func inert(text string) string {

@@ -10,12 +10,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
@@ -48,7 +48,7 @@ func sum(content []byte) string {
 	return hex.EncodeToString(h[:16])
 }
 
-var summed = regexp.MustCompile(`^[^.]+\.([0-9a-f]{32})\.[a-z]+$`)
+var summed = lazyregexp.New(`^[^.]+\.([0-9a-f]{32})\.[a-z]+$`)
 
 // fits reports whether a file has the bytes that its name says.
 func fits(name string, content []byte) bool {
@@ -130,7 +130,7 @@ func EpochOf(log string) uint32 {
 	return uint32(epoch)
 }
 
-var nodeFolder = regexp.MustCompile(`.-[0-9a-f]{8}$`)
+var nodeFolder = lazyregexp.New(`.-[0-9a-f]{8}$`)
 
 // IsNodeFolder reports whether a name in an archive's directory has the form of a node's folder.
 func IsNodeFolder(name string) bool { return nodeFolder.MatchString(name) }

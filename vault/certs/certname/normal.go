@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/net/idna"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Kinds are the kinds of names, as they stand before the colon.
@@ -64,7 +65,7 @@ func DNS(value string) (string, error) {
 	return name, nil
 }
 
-var notInLabel = regexp.MustCompile(`[^a-z0-9-]`)
+var notInLabel = lazyregexp.New(`[^a-z0-9-]`)
 
 // host checks the preferred name syntax of RFC 1123 §2.1, which RFC 5280 §4.2.1.6 requires.
 func host(value string) (string, error) {
@@ -114,7 +115,7 @@ func IP(value string) (string, error) {
 }
 
 // localPart is that of RFC 6531 §3.3: atoms with dots between them, or a quoted string.
-var localPart = regexp.MustCompile(`^([^ "(),.:;<>@[\\\]]+(\.[^ "(),.:;<>@[\\\]]+)*|"([^"\\]|\\[ -~])+")$`)
+var localPart = lazyregexp.New(`^([^ "(),.:;<>@[\\\]]+(\.[^ "(),.:;<>@[\\\]]+)*|"([^"\\]|\\[ -~])+")$`)
 
 func email(value string) (string, error) {
 	local, domain, _ := strings.Cut(value, "@")
@@ -151,11 +152,11 @@ func upn(value string) (string, error) {
 }
 
 var (
-	uriParts   = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9+.-]*):(//([^/?#]*))?([^?#]*)(.*)$`) // RFC 3986 appendix B
-	notInURI   = regexp.MustCompile(`[^A-Za-z0-9._~:/?#[\]@!$&'()*+,;=%-]`)
-	badEscape  = regexp.MustCompile(`%([^0-9A-Fa-f]|.[^0-9A-Fa-f]|.?$)`)
-	dotSegment = regexp.MustCompile(`(?i)(^|/|%2f|%5c)(\.|%2e){1,2}($|/|%2f|%5c|;)`)
-	spiffeRest = regexp.MustCompile(`^//[A-Za-z0-9._-]+(/[A-Za-z0-9._~:@-]+)*$`)
+	uriParts   = lazyregexp.New(`^([A-Za-z][A-Za-z0-9+.-]*):(//([^/?#]*))?([^?#]*)(.*)$`) // RFC 3986 appendix B
+	notInURI   = lazyregexp.New(`[^A-Za-z0-9._~:/?#[\]@!$&'()*+,;=%-]`)
+	badEscape  = lazyregexp.New(`%([^0-9A-Fa-f]|.[^0-9A-Fa-f]|.?$)`)
+	dotSegment = lazyregexp.New(`(?i)(^|/|%2f|%5c)(\.|%2e){1,2}($|/|%2f|%5c|;)`)
+	spiffeRest = lazyregexp.New(`^//[A-Za-z0-9._-]+(/[A-Za-z0-9._~:@-]+)*$`)
 )
 
 // URI normalises an absolute URI. Only the scheme and the host change, to lower case.

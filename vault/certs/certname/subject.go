@@ -8,11 +8,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Attribute is one part of a distinguished name. Type is a short name, such as O, or an object identifier.
@@ -99,8 +100,8 @@ func parseOID(text string) (oid asn1.ObjectIdentifier, err error) {
 }
 
 var (
-	country   = regexp.MustCompile(`^[A-Z]{2}$`)
-	printable = regexp.MustCompile(`^[A-Za-z0-9 '()+,./:=?-]*$`) // X.680's PrintableString
+	country   = lazyregexp.New(`^[A-Z]{2}$`)
+	printable = lazyregexp.New(`^[A-Za-z0-9 '()+,./:=?-]*$`) // X.680's PrintableString
 )
 
 // Normal returns the attribute with the usual name of its type, or the reason why no certificate can have it.
@@ -251,8 +252,8 @@ func Subject(c *x509.Certificate) string {
 }
 
 var (
-	escape      = regexp.MustCompile(`\\([0-9A-Fa-f]{2}|.)`)
-	dnAttribute = regexp.MustCompile(`^ *((?:[^\\,]|\\.)+)(?:,(.+))?$`)
+	escape      = lazyregexp.New(`\\([0-9A-Fa-f]{2}|.)`)
+	dnAttribute = lazyregexp.New(`^ *((?:[^\\,]|\\.)+)(?:,(.+))?$`)
 )
 
 // parseDN reads what Format writes, and the other escapes of RFC 4514.

@@ -6,13 +6,13 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
@@ -73,9 +73,9 @@ func readPostscript(file []byte) (*postscript, error) {
 }
 
 var (
-	quotation = regexp.MustCompile(`(?m)^[> \t]+`)
-	boundary  = regexp.MustCompile(`-----(BEGIN|END)\s+CONCLAVE\s+(EPOCH|RECOVERY)\s+(REQUEST|ANSWER|PLAN)-----\s*`)
-	blankLine = regexp.MustCompile(`\s*\n`)
+	quotation = lazyregexp.New(`(?m)^[> \t]+`)
+	boundary  = lazyregexp.New(`-----(BEGIN|END)\s+CONCLAVE\s+(EPOCH|RECOVERY)\s+(REQUEST|ANSWER|PLAN)-----\s*`)
+	blankLine = lazyregexp.New(`\s*\n`)
 )
 
 // unmailed undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty ones.

@@ -8,13 +8,14 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/smallstep/pkcs7"
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Passphrase returns the passphrase of a file, which the caller wipes. It is called only if the file needs one. nil: there is none.
@@ -29,12 +30,12 @@ var (
 
 // The starts of files in DER, in hexadecimal.
 var (
-	startPKCS12    = regexp.MustCompile(`^30(80|82....|83......)02010330`)
-	startPKCS7     = regexp.MustCompile(`^30.{2,8}06092a864886f70d010702`)
-	startEncrypted = regexp.MustCompile(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`) // a scheme of PKCS #5 or PKCS #12
+	startPKCS12    = lazyregexp.New(`^30(80|82....|83......)02010330`)
+	startPKCS7     = lazyregexp.New(`^30.{2,8}06092a864886f70d010702`)
+	startEncrypted = lazyregexp.New(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`) // a scheme of PKCS #5 or PKCS #12
 )
 
-func starts(file []byte, pattern *regexp.Regexp) bool {
+func starts(file []byte, pattern *lazyregexp.Regexp) bool {
 	head := hex.AppendEncode(nil, file[:min(len(file), 32)])
 	defer clear(head)
 	return pattern.Match(head)

@@ -10,8 +10,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // CleanPEM returns a copy of a file in the form that the standard library reads. Certificates and private keys in DER become PEM, and so do
@@ -82,26 +83,26 @@ const privateFormat = "a private key"
 // formats are matched in order against the start of a file in hexadecimal (der), or against its text.
 var formats = []struct {
 	der     bool
-	pattern *regexp.Regexp
+	pattern *lazyregexp.Regexp
 	name    string
 }{
 	{true, startPKCS12, "a PKCS #12 bundle"},
 	{true, startPKCS7, "certificates in PKCS #7"},
 	{true, startEncrypted, "an encrypted private key"},
-	{true, regexp.MustCompile(`^(feedfeed|cececece)0000000[12]`), "a Java keystore; convert it with: keytool -importkeystore"},
-	{false, regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key"},
-	{false, regexp.MustCompile(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key"},
-	{false, regexp.MustCompile(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
-	{false, regexp.MustCompile(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA`), "an OpenSSH public key"},
-	{false, regexp.MustCompile(`BEGIN SSH2 PUBLIC`), "an SSH public key in the format of RFC 4716"},
-	{false, regexp.MustCompile(`BEGIN PKCS7`), "certificates in PKCS #7"},
-	{false, regexp.MustCompile(`BEGIN PGP `), "OpenPGP data"},
-	{false, regexp.MustCompile(`BEGIN X509 CRL`), "a certificate revocation list"},
-	{false, regexp.MustCompile(`"kty"\s*:`), "a JSON Web Key"},
-	{false, regexp.MustCompile(`BEGIN (RSA |EC )?PRIVATE KEY`), privateFormat},
-	{false, regexp.MustCompile(`BEGIN (RSA )?PUBLIC KEY`), "a public key"},
-	{false, regexp.MustCompile(`BEGIN (NEW )?CERTIFICATE REQUEST`), "a certificate request"},
-	{false, regexp.MustCompile(`BEGIN CERTIFICATE-`), "a certificate"},
+	{true, lazyregexp.New(`^(feedfeed|cececece)0000000[12]`), "a Java keystore; convert it with: keytool -importkeystore"},
+	{false, lazyregexp.New(`BEGIN ENCRYPTED PRIVATE|Proc-Type: 4,ENC`), "an encrypted private key"},
+	{false, lazyregexp.New(`BEGIN OPENSSH PRIVATE`), "an OpenSSH private key"},
+	{false, lazyregexp.New(`^PuTTY-User-Key-File`), "a PuTTY key; convert it with: puttygen FILE -O private-openssh -o OUT"},
+	{false, lazyregexp.New(`(?m)^(ssh-|ecdsa-sha2-)\S+ AAAA`), "an OpenSSH public key"},
+	{false, lazyregexp.New(`BEGIN SSH2 PUBLIC`), "an SSH public key in the format of RFC 4716"},
+	{false, lazyregexp.New(`BEGIN PKCS7`), "certificates in PKCS #7"},
+	{false, lazyregexp.New(`BEGIN PGP `), "OpenPGP data"},
+	{false, lazyregexp.New(`BEGIN X509 CRL`), "a certificate revocation list"},
+	{false, lazyregexp.New(`"kty"\s*:`), "a JSON Web Key"},
+	{false, lazyregexp.New(`BEGIN (RSA |EC )?PRIVATE KEY`), privateFormat},
+	{false, lazyregexp.New(`BEGIN (RSA )?PUBLIC KEY`), "a public key"},
+	{false, lazyregexp.New(`BEGIN (NEW )?CERTIFICATE REQUEST`), "a certificate request"},
+	{false, lazyregexp.New(`BEGIN CERTIFICATE-`), "a certificate"},
 }
 
 // Format names what a file holds, with the conversion to PEM if there is one. It returns "" for an unknown format,
@@ -128,7 +129,7 @@ func Format(file []byte) string {
 }
 
 // bareBase64 matches DER in base64, as web forms show it.
-var bareBase64 = regexp.MustCompile(`^\s*M[A-Za-z0-9+/\s]{56,}=*\s*$`)
+var bareBase64 = lazyregexp.New(`^\s*M[A-Za-z0-9+/\s]{56,}=*\s*$`)
 
 // Missing is the error for a file that lacks what is needed. It names the file's format, or ends with otherwise if that is unknown.
 func Missing(what string, file []byte, otherwise string) error {

@@ -9,16 +9,17 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // SecretBlock is the type of the block in which Unpack returns a symmetric JSON Web Key.
 const SecretBlock = "SECRET KEY"
 
-var jwkStart = regexp.MustCompile(`(?s)^\s*\{.*"kty"\s*:`)
+var jwkStart = lazyregexp.New(`(?s)^\s*\{.*"kty"\s*:`)
 
 func isJWK(file []byte) bool {
 	text := Unmarked(file)

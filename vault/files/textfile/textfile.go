@@ -7,11 +7,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 const (
@@ -102,7 +103,7 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 }
 
 // otherBegin finds the first line of RFC 4716, and one whose hyphens a mail program has changed.
-var otherBegin = regexp.MustCompile(`BEGIN [A-Z0-9 ]*(KEY|CERTIFICATE|CONCLAVE)`)
+var otherBegin = lazyregexp.New(`BEGIN [A-Z0-9 ]*(KEY|CERTIFICATE|CONCLAVE)`)
 
 // isBinary: every key and certificate in DER has such bytes, which are its tags, and no text has.
 func isBinary(c rune) bool { return c > 0 && c < '\a' }

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 )
 
 // dnsName allows underscores, because Docker's names have them.
-var dnsName = regexp.MustCompile(`^(\w([\w-]{0,61}\w)?\.)*\w([\w-]{0,61}\w)?$`)
+var dnsName = lazyregexp.New(`^(\w([\w-]{0,61}\w)?\.)*\w([\w-]{0,61}\w)?$`)
 
 // ValidAPINames checks the names that a node wants in its certificate beside those of its addresses.
 func ValidAPINames(names []string) error {

@@ -3,8 +3,8 @@ package bitcoin
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
@@ -13,7 +13,7 @@ var _ chain.ExtendedImporter = Chain{}
 
 // rangedDescriptor matches the descriptors of an account's branches. Its groups are all but the checksum, the function, the account's
 // key expression, and the checksum.
-var rangedDescriptor = regexp.MustCompile(`^((wpkh|tr)\(([^(),]+)/(?:0|1|<0;1>)/\*\))(#.*)?$`)
+var rangedDescriptor = lazyregexp.New(`^((wpkh|tr)\(([^(),]+)/(?:0|1|<0;1>)/\*\))(#.*)?$`)
 
 // FromExtended implements chain.ExtendedImporter. The key can stand alone, or in the descriptors of one account.
 func (Chain) FromExtended(text []byte, p chain.Plan, accountPath string) (pkcs8 []byte, extended string, err error) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/btcsuite/btcd/btcutil/hdkeychain"
 	"github.com/btcsuite/btcd/txscript"
 
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
@@ -33,8 +33,8 @@ type signer struct {
 }
 
 var (
-	sortedMulti = regexp.MustCompile(`^(wsh\(sortedmulti\((\d{1,2}),([^()]*)\)\))(#\w*)?$`)
-	rangedKey   = regexp.MustCompile(`^(?:\[([0-9a-fA-F]{8})(?:/([^\]]+))?\])?(\w{100,120})/(?:<0;1>|0)/\*$`)
+	sortedMulti = lazyregexp.New(`^(wsh\(sortedmulti\((\d{1,2}),([^()]*)\)\))(#\w*)?$`)
+	rangedKey   = lazyregexp.New(`^(?:\[([0-9a-fA-F]{8})(?:/([^\]]+))?\])?(\w{100,120})/(?:<0;1>|0)/\*$`)
 )
 
 // parsePolicy ignores white space, so that a descriptor can have several lines. Errors never quote it, in case it has a private key.

@@ -5,8 +5,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math/big"
-	"regexp"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // Kind says what a call does, as far as its data tells. Whether To really is a token or a Safe is for the wallet's rules to say.
@@ -58,9 +59,9 @@ func selector(signature string) string {
 }
 
 var (
-	selectorForm  = regexp.MustCompile(`^0x[0-9a-fA-F]{8}$`)
-	signatureForm = regexp.MustCompile(`^[A-Za-z_$][\w$]*(\([a-z0-9,()\[\]]*\))$`)
-	typeName      = regexp.MustCompile(`[a-z][a-z0-9]*`)
+	selectorForm  = lazyregexp.New(`^0x[0-9a-fA-F]{8}$`)
+	signatureForm = lazyregexp.New(`^[A-Za-z_$][\w$]*(\([a-z0-9,()\[\]]*\))$`)
+	typeName      = lazyregexp.New(`[a-z][a-z0-9]*`)
 )
 
 // ParseMethod turns a selector, or a signature such as "deposit(uint256)", into the form of Call.Method.

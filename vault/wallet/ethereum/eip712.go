@@ -4,10 +4,11 @@ import (
 	"encoding/hex"
 	"maps"
 	"math/big"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 // The limits on types keep the work for one message small, since each struct's hash covers all the types that it refers to.
@@ -34,7 +35,7 @@ var primitives = func() map[string]encoder {
 	return all
 }()
 
-var arraySuffixes = regexp.MustCompile(`^(\[([1-9][0-9]{0,3})?\]){0,4}$`)
+var arraySuffixes = lazyregexp.New(`^(\[([1-9][0-9]{0,3})?\]){0,4}$`)
 
 // elementary cuts the array suffixes off a type.
 func elementary(kind string) string {

@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
@@ -179,7 +179,7 @@ func splitRepeatable(flag string, args []string) (all []*vaultpb.Label, err erro
 }
 
 // severalParts is a name as openssl and Java take it.
-var severalParts = regexp.MustCompile(`[,/] *(CN|O|OU|C|ST|L|DC|UID|emailAddress) *=`)
+var severalParts = lazyregexp.New(`[,/] *(CN|O|OU|C|ST|L|DC|UID|emailAddress) *=`)
 
 var x509Usages = []string{"server", "client", "code", "email"}
 

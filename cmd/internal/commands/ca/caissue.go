@@ -17,7 +17,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +29,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
@@ -57,7 +57,7 @@ func orderFlags(e *cli.Env, c *cobra.Command, r *vaultpb.IssueX509Request) {
 }
 
 // hostless matches the common URIs that have no //.
-var hostless = regexp.MustCompile(`^(?i:urn|mailto|sips?|tel|tag|did):`)
+var hostless = lazyregexp.New(`^(?i:urn|mailto|sips?|tel|tag|did):`)
 
 // kindOfName puts its kind before a name that has none.
 func kindOfName(name string) string {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -68,8 +68,8 @@ func caSSH(e *cli.Env) *cobra.Command {
 
 var (
 	sshUsages    = []string{"permit-pty", "permit-port-forwarding", "permit-agent-forwarding", "permit-X11-forwarding", "permit-user-rc", "no-touch-required"}
-	sshPublicKey = regexp.MustCompile(`^\s*(ssh|ecdsa|sk)-\S+[ \t]+AAAA[^\n]*\s*$`)
-	hostPatterns = regexp.MustCompile(`^[][A-Za-z0-9.:*?!,_-]*$`)
+	sshPublicKey = lazyregexp.New(`^\s*(ssh|ecdsa|sk)-\S+[ \t]+AAAA[^\n]*\s*$`)
+	hostPatterns = lazyregexp.New(`^[][A-Za-z0-9.:*?!,_-]*$`)
 )
 
 // sshTrust is a folder with what a machine believes of one authority.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/cmd/internal/process/version"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -36,7 +36,7 @@ func badArgument(why, try string) error {
 }
 
 // plainPrefix can stand in a printed command without quotes.
-var plainPrefix = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9/._-]{0,255})?$`)
+var plainPrefix = lazyregexp.New(`^([A-Za-z0-9][A-Za-z0-9/._-]{0,255})?$`)
 
 func complianceCommand(env *cli.Env) *cobra.Command {
 	var name, out, prefix string

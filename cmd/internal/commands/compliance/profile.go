@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 //go:embed profiles/*.yaml
@@ -68,7 +68,7 @@ func builtInText(name string) []byte {
 
 func digest(text []byte) string { return fmt.Sprintf("%x", sha256.Sum256(text)) }
 
-var profileName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)
+var profileName = lazyregexp.New(`^[a-z0-9][a-z0-9.-]{0,62}$`)
 
 // parseProfile is strict: a misspelt "outside" would turn a part that is met into a control that is met.
 func parseProfile(text []byte) (*profile, error) {
@@ -139,8 +139,8 @@ type parameter struct {
 }
 
 var (
-	number = parameter{"a number from 1 to 9999", regexp.MustCompile(`^[1-9][0-9]{0,3}$`).MatchString}
-	period = parameter{"days or years, like 90d or 2y", regexp.MustCompile(`^([1-9][0-9]{0,3}d|[1-9][0-9]?y)$`).MatchString}
+	number = parameter{"a number from 1 to 9999", lazyregexp.New(`^[1-9][0-9]{0,3}$`).MatchString}
+	period = parameter{"days or years, like 90d or 2y", lazyregexp.New(`^([1-9][0-9]{0,3}d|[1-9][0-9]?y)$`).MatchString}
 )
 
 func oneOf(values ...string) parameter {

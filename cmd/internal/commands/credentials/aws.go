@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -39,7 +39,7 @@ const defaultAWSTTL = 365 * 24 * time.Hour
 // Formats of the file that awsCreate writes.
 const credentialsFormat, xksFormat = "credentials", "xks"
 
-var profileName = regexp.MustCompile(`^[\w.@+-]{1,64}$`)
+var profileName = lazyregexp.New(`^[\w.@+-]{1,64}$`)
 
 // awsFile says where and how a new credential is written.
 type awsFile struct{ path, format, profile string }

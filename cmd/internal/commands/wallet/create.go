@@ -6,13 +6,13 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
-	"regexp"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -115,7 +115,7 @@ anyone who still has the phrase or the key.`
 }
 
 // extendedKey finds an xprv, or an xpub that was given by mistake, in any of their versions and inside other text.
-var extendedKey = regexp.MustCompile(`(prv|pub)[0-9A-Za-z]{20}`)
+var extendedKey = lazyregexp.New(`(prv|pub)[0-9A-Za-z]{20}`)
 
 // read returns the private key in PKCS #8, and puts the xpub of an HD wallet into the request.
 func (f secretFiles) read(e *cli.Env, req *vaultpb.CreateWalletRequest) (key []byte, plan chain.Plan, err error) {
