@@ -19,6 +19,9 @@ import (
 const asProgram = "CONCLAVE_TEST_AS_PROGRAM=1"
 
 func TestMain(m *testing.M) {
+	if slices.Contains(os.Environ(), countAllocations) {
+		os.Exit(runCounted())
+	}
 	if slices.Contains(os.Environ(), asProgram) {
 		main()
 	}

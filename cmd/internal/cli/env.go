@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -25,6 +24,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/manual"
+	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/files/textfile"
@@ -44,6 +44,9 @@ type Env struct {
 	Ctx     context.Context // of that command: a prompt or an input ends with it
 	looks   *Look
 	metered *atomic.Bool // the line of a meter is on the terminal
+
+	wanted string // the only top-level command that is needed; empty if all are
+	query  string // the words that conclave help searches the manual for; empty if none
 
 	selected  selection
 	announced *atomic.Bool // whether a destructive command has named its cluster; nil for other commands
@@ -429,7 +432,7 @@ func Fit(w io.Writer, text string) string {
 }
 
 // suggested matches an indented command, or one in a sentence up to the first unquoted punctuation mark that ends a word.
-var suggested = regexp.MustCompile(`(?m)^ +conclave .*|\bconclave( +(\$?('[^'\n]*'|\\')+|\S*[^\s.,;:)]))+`)
+var suggested = lazyregexp.New(`(?m)^ +conclave .*|\bconclave( +(\$?('[^'\n]*'|\\')+|\S*[^\s.,;:)]))+`)
 
 // wrappedAroundCommands never breaks a command, because a shell would run each of its lines by itself.
 func wrappedAroundCommands(text string, wide int) string {

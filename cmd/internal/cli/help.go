@@ -44,7 +44,7 @@ func (e *Env) addHelp(root *cobra.Command) {
 	for _, g := range groups {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for name := range strings.FieldsSeq(g.commands) {
-			if c, _, err := root.Find([]string{name}); err == nil && c != root {
+			if c := child(root, name); c != nil {
 				c.GroupID = g.title
 			}
 		}
@@ -60,7 +60,6 @@ func (e *Env) addHelp(root *cobra.Command) {
 		}
 		e.showHelp(Help(c, wide))
 	})
-	e.addTopics(root, wide)
 }
 
 func (e *Env) showHelp(text string) {

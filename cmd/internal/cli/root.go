@@ -33,7 +33,7 @@ type Deps struct {
 	Now func() time.Time
 	// Dial connects to a node. nil: TCP. A cluster in virtual time has no sockets.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Commands makes the top-level commands. nil: none.
+	// Commands makes the top-level commands. It may be called twice, and may stop early: see Env.Wants. nil: none.
 	Commands func(*Env) []*cobra.Command
 	// Custodian gives a command the flags for a custodian's identity, and returns what opens it; the key is nil if none was given. nil: no command has them.
 	Custodian func(*Env, *cobra.Command) (open func() (name string, key crypto.Signer, wipe func(), err error))
@@ -41,14 +41,13 @@ type Deps struct {
 
 // Root makes the command tree. Its errors are not printed: Run does that, in one place.
 func Root(d Deps) *cobra.Command {
-	root, _ := newRoot(d)
+	root, _ := wholeTree(d)
 	return root
 }
 
 // Run executes the command in args, prints its error, and returns the exit code of the program.
 func Run(ctx context.Context, d Deps, args []string) int {
-	root, env := newRoot(d)
-	root.SetArgs(route(root, args))
+	root, env := treeFor(d, args)
 	cmd, err := root.ExecuteContextC(progress.With(ctx, env.display))
 	if env.loud != nil {
 		env.loud()
@@ -69,9 +68,13 @@ func Run(ctx context.Context, d Deps, args []string) int {
 	return kind.ExitCode(err)
 }
 
+// newRoot makes the root with the global flags, and without commands.
 func newRoot(d Deps) (*cobra.Command, *Env) {
 	if d.CompletionTime == 0 {
 		d.CompletionTime = completionTime
+	}
+	if d.Commands == nil {
+		d.Commands = func(*Env) []*cobra.Command { return nil }
 	}
 	env := &Env{Deps: d, metered: new(atomic.Bool)}
 	root := &cobra.Command{
@@ -95,14 +98,6 @@ func newRoot(d Deps) (*cobra.Command, *Env) {
 	root.SetErr(env.Stderr())
 	env.globalFlags(root.PersistentFlags())
 	_ = root.RegisterFlagCompletionFunc("context", env.CompleteContexts) // the flag is there
-	if d.Commands != nil {
-		root.AddCommand(d.Commands(env)...)
-	}
-	env.addCompletion(root)
-	for _, c := range root.Commands() {
-		env.frame(c)
-	}
-	env.addHelp(root)
 	return root, env
 }
 

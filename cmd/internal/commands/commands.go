@@ -19,13 +19,23 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/wallet"
 )
 
+// subjects make the commands of one package each. Those that scripts call most often come first.
+var subjects = []func(*cli.Env) []*cobra.Command{
+	cluster.Commands, keys.Commands, ca.Commands, wallet.Commands, credentials.Commands, access.Commands, audit.Commands,
+	policy.Commands, integrations.Commands,
+}
+
 // With returns a value for cli.Deps.Commands: these commands, and those that more makes. more may be nil.
+// It stops at the package that has the command to be run.
 func With(more func(*cli.Env) []*cobra.Command) func(*cli.Env) []*cobra.Command {
 	return func(e *cli.Env) []*cobra.Command {
-		all := slices.Concat(
-			keys.Commands(e), policy.Commands(e), ca.Commands(e), wallet.Commands(e), access.Commands(e), audit.Commands(e),
-			cluster.Commands(e), credentials.Commands(e), integrations.Commands(e),
-		)
+		var all []*cobra.Command
+		for _, subject := range subjects {
+			all = append(all, subject(e)...)
+			if slices.ContainsFunc(all, e.Wants) {
+				return all
+			}
+		}
 		if more != nil {
 			all = append(all, more(e)...)
 		}

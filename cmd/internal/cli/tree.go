@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// treeFor returns a tree that is ready to execute args, and that has no more commands than they need.
+func treeFor(d Deps, args []string) (*cobra.Command, *Env) {
+	if root, env, enough := branchFor(d, args); enough {
+		return root, env
+	}
+	root, env := wholeTree(d)
+	root.SetArgs(route(root, args))
+	return root, env
+}
+
+// wholeTree has every command, and the manual's topics.
+func wholeTree(d Deps) (*cobra.Command, *Env) {
+	root, env := newRoot(d)
+	env.attach(root, env.Deps.Commands(env)...)
+	env.addTopics(root, columns(d.Stdout))
+	return root, env
+}
+
+// branchFor makes a tree with only the top-level command that args name, and reports whether that is enough for them.
+func branchFor(d Deps, args []string) (root *cobra.Command, env *Env, enough bool) {
+	root, env = newRoot(d)
+	at := words(args, root)
+	if len(at) == 0 {
+		return nil, nil, false
+	}
+	env.wanted = args[at[0]]
+	commands := env.Deps.Commands(env)
+	i := slices.IndexFunc(commands, env.Wants)
+	if i < 0 {
+		return nil, nil, false
+	}
+	env.attach(root, commands[i])
+	args = route(root, args)
+	root.SetArgs(args)
+	found, _, err := root.Find(args) // a former spelling may lead to another top-level command
+	return root, env, err == nil && found != root
+}
+
+// Wants reports whether c is the top-level command to be run, so that no other has to be made. A hidden command never
+// is, because it may be a tool that reads the whole tree.
+func (e *Env) Wants(c *cobra.Command) bool { return c.Name() == e.wanted && !c.Hidden }
+
+// attach adds top-level commands to the root, with their completion, checks and help.
+func (e *Env) attach(root *cobra.Command, commands ...*cobra.Command) {
+	root.AddCommand(commands...)
+	e.addCompletion(root)
+	for _, c := range root.Commands() {
+		e.frame(c)
+	}
+	e.addHelp(root)
+}
