@@ -48,6 +48,7 @@ func Root(d Deps) *cobra.Command {
 // Run executes the command in args, prints its error, and returns the exit code of the program.
 func Run(ctx context.Context, d Deps, args []string) int {
 	root, env := treeFor(d, args)
+	defer env.showSearch() // below the help or the error
 	cmd, err := root.ExecuteContextC(progress.With(ctx, env.display))
 	if env.loud != nil {
 		env.loud()

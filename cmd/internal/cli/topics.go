@@ -73,6 +73,7 @@ func overview(wide int) string {
 		{"conclave help quick-start", "Your first steps"},
 		{"conclave help commands", "All commands"},
 		{"conclave help topics", "The manual: guides, runbooks and reference"},
+		{"conclave help WORDS", "Search the manual"},
 		{"conclave help options", "Global flags, environment variables, completion"},
 	})
 	return b.String()
@@ -152,18 +153,29 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 	}
 	root.InitDefaultHelpCmd()
 	help := child(root, "help")
-	help.Use, help.Short = "help [TOPIC | COMMAND]", "Show a page of the manual, or the help of a command"
-	help.Long = help.Short + ". For the lists, run conclave help topics and conclave help commands."
+	help.Use = "help [TOPIC | COMMAND | WORDS]"
+	help.DisableFlagsInUseLine = true
+	help.Short = "Show or search the manual, or show the help of a command"
+	help.Long = help.Short + ". For the lists, run conclave help topics and conclave help commands.\n\n" + searchHelp
 	showCommand, completeCommand := help.Run, help.ValidArgsFunction
 	help.Run, help.RunE = nil, func(c *cobra.Command, args []string) error {
 		if i := slices.IndexFunc(all, func(t topic) bool { return len(args) == 1 && slices.Contains(t.names, args[0]) }); i >= 0 {
 			e.showHelp(all[i].text())
 			return nil
 		}
-		switch found, rest, err := root.Find(args); {
+		asked := strings.Join(args, " ")
+		if section, is := manual.OpenSection(asked); is {
+			e.showHelp(section.Text(wide))
+			return nil
+		}
+		found, rest, err := root.Find(args)
+		if len(rest) > 0 {
+			e.query = asked
+		}
+		switch {
 		case len(rest) == 0:
 		case err != nil || found == root: // the root takes any argument
-			return BadArgument(fmt.Sprintf("there is no topic %q", args[0]), suggestTopics(root, all, args[0]))
+			return BadArgument(fmt.Sprintf("there is no topic %q", asked), suggestTopics(root, all, strings.Join(args, "-")))
 		case found.Annotations[topicAnnotation] != "":
 			return found.ValidateArgs(rest)
 		case found.HasSubCommands() && !takesArguments(found):

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+)
+
+// The lists of interfaces miss a topic that has a command's name, because the command's help would take its place.
+func TestEveryReleasedTopicOpens(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	underlinedTitle := regexp.MustCompile(`^.+\n[=-]+\n`)
+	for _, name := range readList(t, "testdata/topics-0.6.txt") {
+		got := ask(t, nil, "help "+name)
+		isList := name == "commands" || name == "topics" || name == "options"
+		if got.code != 0 || got.stderr != "" || underlinedTitle.MatchString(got.stdout) == isList {
+			t.Errorf("conclave help %s: exit %d, %.80q, %q", name, got.code, got.stdout, got.stderr)
+		}
+	}
+}
+
+func TestHelpSearchesTheManual(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	result := regexp.MustCompile(`(?m)^    conclave (help \S+)$`)
+	for _, c := range []struct {
+		words, finds string
+		code         int
+	}{
+		{"HVAC", "hvac", 2},
+		{"how do I add a node?", "conclave join", 2},
+		{"backup schedules", "backup", 2},           // begins with a group
+		{"tokens expiring", "token", 2},             // begins with a topic
+		{"unseal after a restart", "custodians", 0}, // begins with a command, whose help is shown
+		{"repair/full-disks", "disk", 2},            // no such heading
+	} {
+		got := ask(t, nil, "help "+c.words)
+		if got.code != c.code || (got.stdout == "") != (c.code == 2) {
+			t.Errorf("conclave help %s: %+v", c.words, got)
+		}
+		var sections string
+		for _, found := range result.FindAllStringSubmatch(got.stderr, -1) {
+			opened := ask(t, nil, found[1])
+			if opened.code != 0 || opened.stderr != "" {
+				t.Errorf("conclave %s: %+v", found[1], opened)
+			}
+			sections += opened.stdout
+		}
+		if !strings.Contains(sections, c.finds) {
+			t.Errorf("no result for %q mentions %q:\n%s", c.words, c.finds, got.stderr)
+		}
+	}
+	for _, words := range []string{"xyzzy", "?", "/", "\x1b\xff"} {
+		if got := ask(t, nil, "help "+words); got.code != 2 || !strings.HasSuffix(got.stderr, "conclave help topics\n") {
+			t.Errorf("conclave help %q: %+v", words, got)
+		}
+	}
+}
+
+func TestACommandHasTheSameHelpAloneAndInTheWholeTree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	for _, c := range allCommands(cli.Root(deps()))[1:] {
+		c.InitDefaultHelpFlag()
+		line := strings.TrimPrefix(c.CommandPath(), "conclave ") + " --help"
+		if got, want := ask(t, nil, line).stdout, cli.Help(c, 80); got != want {
+			t.Errorf("conclave %s:\n%s\nwant:\n%s", line, got, want)
+		}
+	}
+}
