@@ -125,6 +125,7 @@ webhooks:
   - {name: w3, url: "https://NOBODY", ca: MOUNT/w.ca}
   - {name: w4, url: "https://NOBODY", cert: MOUNT/w.cert, key: LOCAL/key}
   - {name: w5, url: "https://NOBODY", cert: LOCAL/cert, key: MOUNT/w.key}
+  - {name: w6, url: "https://NOBODY", proxy_file: MOUNT/w.proxy}
 `}
 
 func mountHangsUnderACluster(t *testing.T) {
@@ -145,7 +146,8 @@ func mountHangsUnderACluster(t *testing.T) {
 	c.admin.ok(t, "key", "create", "unsaved", "--algorithm", "aes-256-gcm")
 	certificates := []string{"cert or " + m.local + "/key", "key"}
 	for i, names := range [][]string{
-		{"backups", "archive"}, {"save", "write", "s.ca", "s.cert", "s.key"}, {"read", "w.url", "w.token", "w.ca", "w.cert", "w.key"},
+		{"backups", "archive"}, {"save", "write", "s.ca", "s.cert", "s.key"},
+		{"read", "w.url", "w.token", "w.ca", "w.cert", "w.key", "w.proxy"},
 	} {
 		doctor := c.admin.run(t, "doctor", "--config", c.nodes[i].config(), "-o", "json").out
 		err := m.reports(doctor, names...)

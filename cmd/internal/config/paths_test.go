@@ -14,7 +14,7 @@ const (
 	// All calls on these paths go through package stall.
 	mayHang = `backup.directory backup.command archive.directory archive.write archive.read files.directory
 		host_certificates.cert host_certificates.key syslog.ca syslog.cert syslog.key
-		webhooks.url_file webhooks.token_file webhooks.ca webhooks.cert webhooks.key
+		webhooks.url_file webhooks.token_file webhooks.proxy_file webhooks.ca webhooks.cert webhooks.key
 		traces.ca_file join.token_file hsm.pin.file sealed_by.pkcs11.pin_file`
 	// The manual requires these on the local machine. No deadline helps a process whose state or code cannot be read.
 	local  = `data_dir hsm.pkcs11.module sealed_by.pkcs11.module sealed_by.tpm`
@@ -25,7 +25,7 @@ const (
 		sealed_by.pkcs11.token sealed_by.pkcs11.serial sealed_by.pkcs11.key
 		sealed_by.pkcs11.environment sealed_by.pkcs11.parameters
 		syslog.name syslog.address syslog.server_name syslog.uses syslog.min_severity
-		webhooks.name webhooks.url webhooks.format webhooks.uses webhooks.min_severity
+		webhooks.name webhooks.url webhooks.proxy webhooks.format webhooks.uses webhooks.min_severity
 		files.name files.format files.uses files.min_severity`
 )
 

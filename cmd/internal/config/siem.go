@@ -1,11 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
@@ -26,6 +28,10 @@ type Webhook struct {
 	Format string `yaml:"format"`
 	// TokenFile is a file that holds a token, which is sent as Authorization: Bearer, or as the format's collector expects it.
 	TokenFile string `yaml:"token_file"`
+	// Proxy is the HTTP proxy through which the receiver is reached, as http://HOST:PORT. Default: none, even if HTTPS_PROXY is set.
+	Proxy string `yaml:"proxy"`
+	// ProxyFile is a file that holds the proxy's URL, for one with a password: http://USER:PASSWORD@HOST:PORT.
+	ProxyFile string `yaml:"proxy_file"`
 	// CA is the PEM file of the CAs that verify the receiver. Default: the system's.
 	CA string `yaml:"ca"`
 	// Cert is the PEM file of the node's client certificate, if the receiver asks for one.
@@ -36,6 +42,14 @@ type Webhook struct {
 	Uses []string `yaml:"uses"`
 	// MinSeverity is the least severity of the alerts that are sent: notice (the default), warning or critical.
 	MinSeverity string `yaml:"min_severity"`
+}
+
+// Sink returns a sender with these settings. The caller closes it.
+func (w Webhook) Sink() *webhook.Sink {
+	return &webhook.Sink{
+		URL: w.URL, URLFile: w.URLFile, TokenFile: w.TokenFile, Proxy: w.Proxy, ProxyFile: w.ProxyFile,
+		CA: w.CA, Cert: w.Cert, Key: w.Key, Format: webhook.Formats[cmp.Or(w.Format, FormatOCSF)],
+	}
 }
 
 // Files is a receiver on this machine: files that are rotated.
@@ -65,7 +79,7 @@ const (
 
 // validate does not repeat the URL, which may be a secret.
 func (w Webhook) validate(field string) error {
-	errs := []error{minSeverity(field, w.MinSeverity)}
+	errs := []error{minSeverity(field, w.MinSeverity), w.validateProxy(field)}
 	switch u, err := url.Parse(w.URL); {
 	case (w.URL == "") == (w.URLFile == ""):
 		errs = append(errs, fmt.Errorf("%s: give either url or url_file", field))
@@ -85,6 +99,22 @@ func (w Webhook) validate(field string) error {
 		errs = append(errs, fmt.Errorf("%s.uses: a chat webhook receives only alerts; leave it out", field))
 	}
 	return errors.Join(errs...)
+}
+
+func (w Webhook) validateProxy(field string) error {
+	switch proxy, err := webhook.ParseProxy(w.Proxy); {
+	case strings.Contains(w.ProxyFile, "://"): // the error for a missing file would show the password
+		return fmt.Errorf("%s.proxy_file takes a file, not a URL; save the URL in a file with mode 0600", field)
+	case w.Proxy == "":
+		return nil
+	case w.ProxyFile != "":
+		return fmt.Errorf("%s: give either proxy or proxy_file", field)
+	case err != nil:
+		return fmt.Errorf("%s.proxy: %w", field, err)
+	case proxy.User != nil:
+		return fmt.Errorf("%s.proxy has a user, and no secret belongs in this file; use proxy_file", field)
+	}
+	return nil
 }
 
 func (f Files) validate(field string) error {
@@ -139,7 +169,7 @@ func (c Config) validateSIEM() error {
 func (c Config) siemPaths() (paths []*string) {
 	for i := range c.Webhooks {
 		w := &c.Webhooks[i]
-		paths = append(paths, &w.URLFile, &w.TokenFile, &w.CA, &w.Cert, &w.Key)
+		paths = append(paths, &w.URLFile, &w.TokenFile, &w.ProxyFile, &w.CA, &w.Cert, &w.Key)
 	}
 	for i := range c.Files {
 		paths = append(paths, &c.Files[i].Directory)

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/feed/files"
 	"github.com/conclave-vault/conclave/vault/audit/feed/ocsf"
 	"github.com/conclave-vault/conclave/vault/audit/feed/syslog"
-	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
 // warnBehind is how long a receiver that works may lag before status says so.
@@ -30,11 +29,9 @@ func receivers(cfg config.Config) (all []feed.Config) {
 		})
 	}
 	for _, w := range cfg.Webhooks {
-		sink := &webhook.Sink{URL: w.URL, URLFile: w.URLFile, TokenFile: w.TokenFile, CA: w.CA, Cert: w.Cert, Key: w.Key}
-		sink.Format = webhook.Formats[cmp.Or(w.Format, config.FormatOCSF)]
 		chat := w.Format == config.FormatChat
 		all = append(all, feed.Config{
-			Kind: "webhook", Name: w.Name, Classes: w.Uses, MinSeverity: w.MinSeverity, OnlyAlerts: chat, Sink: sink,
+			Kind: "webhook", Name: w.Name, Classes: w.Uses, MinSeverity: w.MinSeverity, OnlyAlerts: chat, Sink: w.Sink(),
 		})
 	}
 	for _, f := range cfg.Files {

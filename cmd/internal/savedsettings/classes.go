@@ -108,6 +108,8 @@ var classes = map[string]class{
 	"webhooks.url_file":      secret,
 	"webhooks.format":        shown,
 	"webhooks.token_file":    secret,
+	"webhooks.proxy":         shown, // it can have only a host and a port
+	"webhooks.proxy_file":    secret,
 	"webhooks.ca":            shown,
 	"webhooks.cert":          shown,
 	"webhooks.key":           secret,

@@ -221,3 +221,19 @@ func TestAChatGetsOnlyAlerts(t *testing.T) {
 		}
 	})
 }
+
+func TestAChatKeepsAddressesButNoMentions(t *testing.T) {
+	for text, want := range map[string]string{
+		"conclave provider deny corp ada@example.com": "conclave provider deny corp ada@example.com",
+
+		"a@b@1":               "a@b@1",
+		"@channel, a@":        "(at)channel, a(at)",
+		"a @here _@all a@@b":  "a (at)here _(at)all a(at)(at)b",
+		"a\n@here <@U1> é@me": "a (at)here ((at)U1) é(at)me",
+	} {
+		body, _, err := webhook.Chat(nil, []feed.Record{{Next: text}})
+		if err != nil || !strings.HasSuffix(string(body), "Next: "+want+`"}`) {
+			t.Errorf("%q became %s: %v", text, body, err)
+		}
+	}
+}

@@ -20,7 +20,7 @@ import (
 // Command is `conclave doctor`.
 func Command(env *cli.Env) *cobra.Command {
 	var file string
-	var strict, production bool
+	var strict, production, testChat bool
 	var accepted []string
 	cmd := &cobra.Command{
 		Use:   "doctor [--config node.yaml]",
@@ -37,6 +37,8 @@ func Command(env *cli.Env) *cobra.Command {
 			switch {
 			case production && (file != "" || strict):
 				return cli.BadArgument("--production checks the whole cluster, and takes neither --config nor --strict", "")
+			case production && testChat:
+				return cli.BadArgument("--test-chat runs on a node, with --config instead of --production", "")
 			case production:
 				return runProduction(cmd, env, accepted)
 			case len(accepted) > 0:
@@ -45,10 +47,13 @@ func Command(env *cli.Env) *cobra.Command {
 			if file == "" {
 				file = env.Getenv("CONCLAVE_CONFIG")
 			}
+			if file == "" && testChat {
+				return cli.BadArgument("--test-chat needs the node's settings; run it on the node, with --config", "")
+			}
 			if file != "" {
 				env.IgnoreCurrentContext()
 			}
-			c := &checkup{host: thisHost()}
+			c := &checkup{host: thisHost(), sendsTests: testChat}
 			c.caller.Addresses, c.caller.CA, c.caller.Cert, c.caller.Key = env.Credentials()
 			c.caller.Passphrase = env.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE")
 			if env.HasToken() {
@@ -62,6 +67,7 @@ func Command(env *cli.Env) *cobra.Command {
 	cmd.Flags().StringVar(&file, "config", "", "the node's configuration file (CONCLAVE_CONFIG)")
 	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as failures")
 	cmd.Flags().BoolVar(&production, "production", false, "list what the whole cluster still needs for production")
+	cmd.Flags().BoolVar(&testChat, "test-chat", false, "send a test message to the node's chat webhooks")
 	listflag.Var(cmd.Flags(), &accepted, "accept", "with --production: `names` of the requirements whose risk you accept")
 	return cmd
 }
@@ -80,6 +86,7 @@ type checkup struct {
 	shown     bool                // a server showed this node's certificate
 	saver     string              // another node that makes automatic backups, as the cluster says
 
+	sendsTests       bool // --test-chat
 	devicePINInDoubt bool // a sealing device with a PIN has failed to unseal the keystore
 }
 
@@ -88,6 +95,9 @@ func (c *checkup) run(ctx context.Context, file string) []Result {
 	results := c.configuration(file)
 	if status := results[0].Status; status == OK || status == Warn {
 		results = append(results, c.node(ctx)...)
+		if c.sendsTests {
+			results = append(results, c.testChats(ctx)...)
+		}
 	}
 	results = append(results, c.clientCredentials()...)
 	results = append(results, c.reach(ctx)...)

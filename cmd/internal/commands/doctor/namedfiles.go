@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
-	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
 // namedFiles reads the files of host certificates, traces and receivers, as the server does. It connects to nothing.
@@ -33,7 +32,7 @@ func (c *checkup) namedFiles(ctx context.Context) (all []Result) {
 		all = append(all, receiver(s.Name, err))
 	}
 	for _, w := range c.cfg.Webhooks {
-		sink := &webhook.Sink{URL: w.URL, URLFile: w.URLFile, TokenFile: w.TokenFile, CA: w.CA, Cert: w.Cert, Key: w.Key}
+		sink := w.Sink()
 		all = append(all, receiver(w.Name, sink.Deliver(ctx, nil))) // without records it only reads its files
 		sink.Close()
 	}

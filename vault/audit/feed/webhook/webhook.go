@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxSecret bounds the files of the URL and of the token.
+	// maxSecret bounds the files of the URL, the token and the proxy.
 	maxSecret = 8 << 10
 	// maxAnswer bounds the headers of an answer, and what is read of its body.
 	maxAnswer = 64 << 10
@@ -42,8 +42,11 @@ type Sink struct {
 	TokenFile     string
 	CA, Cert, Key string // see feed.TLS
 	Format        Format // one of Formats
+	// Proxy is the URL of an HTTP proxy, and ProxyFile a file that holds one. With neither, the connection is direct.
+	Proxy, ProxyFile string
 
 	transport  *http.Transport
+	via        *url.URL // the proxy of the current delivery, or nil
 	made       time.Time
 	progress   progress
 	backoff    time.Duration // the last delay; 0 once the receiver accepts a record
@@ -62,6 +65,8 @@ func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 		}
 		s.made, s.transport = time.Now(), &http.Transport{
 			TLSClientConfig: config, TLSHandshakeTimeout: requestTime, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: maxAnswer, DisableCompression: true,
+			Proxy:                  func(*http.Request) (*url.URL, error) { return s.via, nil },
+			OnProxyConnectResponse: checkTunnel,
 		}
 	}
 	to, err := s.target(ctx)
@@ -70,6 +75,9 @@ func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 	}
 	header, err := s.header(ctx)
 	if err != nil {
+		return err
+	}
+	if s.via, err = s.readProxy(ctx); err != nil {
 		return err
 	}
 	if len(records) == 0 {
@@ -94,7 +102,9 @@ func (s *Sink) Deliver(ctx context.Context, records []feed.Record) error {
 		}
 		refused, err := s.post(ctx, to, header, more[len(buffer):], n)
 		buffer = more
-		if refused != nil {
+		if err != nil {
+			err = s.withRoute(err)
+		} else if refused != nil {
 			if refused.status == http.StatusRequestEntityTooLarge && n > 1 {
 				s.split, s.splitUntil = n/2, time.Now().Add(refused.retryAfter+splitTime)
 				if refused.retryAfter == 0 {
@@ -128,16 +138,20 @@ func (s *Sink) Close() {
 	}
 }
 
-func readSecret(path string) ([]byte, error) { return wholefile.ReadPrivate(path, maxSecret) }
+// readLine returns the secret in a file, without the space around it.
+func readLine(ctx context.Context, file string) (string, error) {
+	b, err := stall.Read(ctx, file, func(path string) ([]byte, error) { return wholefile.ReadPrivate(path, maxSecret) })
+	return strings.TrimSpace(string(textfile.Unmarked(b))), err
+}
 
 func (s *Sink) target(ctx context.Context) (*url.URL, error) {
 	text, from := s.URL, "its url"
 	if s.URLFile != "" {
-		b, err := stall.Read(ctx, s.URLFile, readSecret)
+		line, err := readLine(ctx, s.URLFile)
 		if err != nil {
 			return nil, fmt.Errorf("url_file: %w", err)
 		}
-		text, from = strings.TrimSpace(string(textfile.Unmarked(b))), s.URLFile
+		text, from = line, s.URLFile
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil {
@@ -153,11 +167,10 @@ func (s *Sink) header(ctx context.Context) (http.Header, error) {
 	if s.TokenFile == "" {
 		return h, nil
 	}
-	b, err := stall.Read(ctx, s.TokenFile, readSecret)
+	token, err := readLine(ctx, s.TokenFile)
 	if err != nil {
 		return nil, fmt.Errorf("token_file: %w", err)
 	}
-	token := strings.TrimSpace(string(textfile.Unmarked(b)))
 	if token == "" || strings.ContainsFunc(token, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return nil, fmt.Errorf("%s contains no token; write the token as one line of printable ASCII", s.TokenFile)
 	}
