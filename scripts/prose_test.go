@@ -20,6 +20,7 @@ var mayMatchProse = map[string][]string{
 		"transport/transit/keyconfig.go softDeleted", "transport/transit/keyconfig.go minEncryptionWasSet",
 	},
 	"a stored or signed text is the only record of the fact": {
+		"transport/advice/logline/wording.go issuedNames", "transport/advice/logline/wording.go selector",
 		"fsm/ending.go DeactivatedByDate", "fsm/transfer.go Owner", "cmd/internal/recovery/dropped.go HasReason",
 		"fsm/requestnotes.go ReadNotes", "fsm/transfer.go References", "transport/advice/approval/report.go report",
 	},

@@ -78,13 +78,14 @@ func downloadKeys(v *visit) error {
 }
 
 func downloadLog(v *visit) error {
-	q, err := v.logFilter().request()
+	filter := v.logFilter()
+	q, err := filter.request()
 	if err := cmp.Or(v.demand(string(fsm.ReadLog), logReaders), err); err != nil {
 		return err
 	}
 	return download(v, "log", "conclave log list --csv", sheet.Events, func(token string) (sheetPage[*vaultpb.Event], error) {
 		q.PageToken, q.PageSize, q.NewestFirst = token, downloadPage, false
-		page, err := v.ListEvents(v.ctx(), q)
+		page, err := v.searchLog(filter.About, q)
 		return sheetPage[*vaultpb.Event]{page.GetItems(), page.GetNextPageToken(), page.GetArchived() != nil}, err
 	})
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/logline"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -50,6 +52,9 @@ type entry struct {
 	Bytes []byte
 	Path  string // hashes in base64, one after the other
 }
+
+// Note says whom the event affects. It is made from the proven bytes.
+func (e entry) Note() string { return logline.Describe(e.Event, plain.Action).Note() }
 
 var trustDomain = regexp.MustCompile(`^spiffe://[^/]*/`)
 

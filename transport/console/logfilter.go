@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/logline"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -29,12 +30,13 @@ var housekeeping = func() (actions []string) {
 // logFilter is the log's form.
 type logFilter struct {
 	Subject, Actor, Action string
+	About                  string // an identity that the events affect
 	Since, Until           string // days in UTC, both included
 	All                    string // not empty: with housekeeping
 }
 
 func (v *visit) logFilter() logFilter {
-	f := logFilter{v.get("subject"), v.get("actor"), v.get("action"), v.get("since"), v.get("until"), v.get("all")}
+	f := logFilter{v.get("subject"), v.get("actor"), v.get("action"), v.get("about"), v.get("since"), v.get("until"), v.get("all")}
 	if f.Subject != "" && !fsm.IsSubject(f.Subject) { // as on the command line
 		f.Subject = "key/" + f.Subject
 	}
@@ -82,7 +84,7 @@ func (f logFilter) Actions() (all []choiceGroup) {
 // After is the address of the page that a token names.
 func (f logFilter) After(token string) string {
 	return to("log", "subject", f.Subject, "actor", f.Actor, "action", f.Action, "since", f.Since, "until", f.Until, "all", f.All,
-		"after", token)
+		"about", f.About, "after", token)
 }
 
 func (f logFilter) request() (q *vaultpb.ListEventsRequest, err error) {
@@ -114,6 +116,11 @@ func midnight(typed string, offset time.Duration) (*timestamppb.Timestamp, error
 	return timestamppb.New(at.Add(offset)), nil
 }
 
+// searchLog returns a page of events. If about names an identity, the page has only those that affect it.
+func (v *visit) searchLog(about string, query *vaultpb.ListEventsRequest) (*vaultpb.EventList, error) {
+	return logline.Search(about, query, func(q *vaultpb.ListEventsRequest) (*vaultpb.EventList, error) { return v.ListEvents(v.ctx(), q) })
+}
+
 // choose finds the leaves of a filter, the newest first.
 func (v *visit) choose(view *logView, into *vaultpb.ProveEventsRequest) error {
 	q, err := view.request()
@@ -123,7 +130,7 @@ func (v *visit) choose(view *logView, into *vaultpb.ProveEventsRequest) error {
 	view.Further = v.get("after")
 	for begun := time.Now(); ; {
 		q.PageToken, q.PageSize = view.Further, int32(pageSize-len(into.GetLeaves()))
-		page, err := v.ListEvents(v.ctx(), q)
+		page, err := v.searchLog(view.About, q)
 		for _, e := range page.GetItems() {
 			into.Leaves = append(into.Leaves, e.GetLeaf())
 		}

@@ -83,7 +83,7 @@ async function check(page) {
     const leaves = new Set(events.filter((e) => e.subject === `key/${key}`).map((e) => e.leaf));
     const want = [head.origin.replace(/lifecycle-log$/, "key-events"), key, leaves.size, head.size, head.base64, ...(floor === "0" ? [] : [`from leaf ${floor}`])];
     must(leaves.size === events.length && await signed(count, signer) === want.join("\n"), "the key has other events than these");
-  } else if (["all", "before"].some(given) && !["subject", "actor", "action", "since", "until"].some(given)) { // the last ones, without a gap
+  } else if (["all", "before"].some(given) && !["subject", "actor", "about", "action", "since", "until"].some(given)) { // the last ones, without a gap
     const end = Math.min(Number(asked.get("before")) || Infinity, Number(head.size));
     must(events.length === Math.max(0, Math.min(50, end - floor)) && events.every((e, i) => e.leaf === String(end - 1 - i)), "events are missing among these");
   }

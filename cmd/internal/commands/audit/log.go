@@ -6,19 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/legacy"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/logline"
 	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -70,28 +72,14 @@ func because(name string) func(cli.Object) any {
 	}
 }
 
-// outcome of an event: the new state, that a restriction is in force, or who was given a key; of others what there is to tell.
+// outcome says what an event changed, and for whom.
 func outcome(o cli.Object) any {
-	detail := cli.TextOf(o.Get("detail"))
-	fields := fsm.ReadDetail(detail)
-	switch o.Get("action") {
-	case "barrier.done":
-		return "in force everywhere"
-	case "key.keep": // the cause comes first, because a person's reason does not give it
-		return strings.TrimSuffix(fields.Find("cause").Text+": "+cli.TextOf(o.Get("reason")), ": ")
-	case "key.export":
-		return fields.Without("form").String() + " " + fields.Find("form").Text // a terminal may cut the form
+	text := func(name string) string { return cli.TextOf(o.Get(name)) }
+	event := fsm.Event{
+		Action: fsm.Action(text("action")), Subject: text("subject"), SubjectID: text("subject_id"),
+		From: text("from"), To: text("to"), Reason: text("reason"), Detail: text("detail"),
 	}
-	if change := cli.TextOf(because("to")(o)); change != "" {
-		if o.Get("action") == "key.destroy" && fields.Has("override") {
-			return fields.Find("override").Text + " " + change // first, because a terminal may cut the reason
-		}
-		if fields.Has("users") { // who may use the key from now on
-			return change + " " + fields.Find("users").Text
-		}
-		return change
-	}
-	return shortened(detail)
+	return logline.Describe(event, logline.ExactAction).Change()
 }
 
 // HistoryTable is of one key.
@@ -111,17 +99,7 @@ func subject(o cli.Object) any {
 	if kind == "barrier" { // most are about keys
 		kind = "key"
 	}
-	return shortened(strings.TrimPrefix(cli.TextOf(o.Get("subject")), kind+"/"))
-}
-
-// longID are ids and serial numbers, of which the first digits tell one from another.
-var longID = regexp.MustCompile(`([0-9a-f]{8})(-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{24,})`)
-
-// timeOrderedID is a UUID of version 7 (RFC 9562), as in the name of a KMIP object. Its first eight digits change only once a minute.
-var timeOrderedID = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{4}([0-9a-f]{8})`)
-
-func shortened(text string) string {
-	return longID.ReplaceAllString(timeOrderedID.ReplaceAllString(text, "…$1"), "$1…")
+	return logline.Shortened(strings.TrimPrefix(cli.TextOf(o.Get("subject")), kind+"/"))
 }
 
 // LastFlag is for lists of events, which begin with the oldest, so that scripts can follow them and people read them as they happened.
@@ -175,7 +153,7 @@ func lastEvents(
 
 func logList(e *cli.Env) *cobra.Command {
 	var pages cli.Paging
-	var since, until string
+	var since, until, about string
 	var last uint32
 	var csv bool
 	var kept keptLog
@@ -184,6 +162,7 @@ func logList(e *cli.Env) *cobra.Command {
 		Use: "list", Short: "List the events in the lifecycle log, oldest first", Args: cobra.NoArgs,
 		Example: `  conclave log list -n 20
   conclave log list --since 24h --action key. --csv
+  conclave log list --about ada
   conclave log list --actor ada --since 2026-01-31T00:00:00Z --until 2d`,
 		RunE: kept.events(e, func(cmd *cobra.Command, list eventLister, size func() (uint64, error)) (err error) {
 			if query.Since, err = cli.ParseSince("since", since, time.Now()); err != nil {
@@ -203,6 +182,10 @@ func logList(e *cli.Env) *cobra.Command {
 			}
 			if by := query.GetActor(); by != "" {
 				pages.None = fmt.Sprintf("no matching event has the actor %q; names are case-sensitive, so write them as log list shows them", by)
+			}
+			if about != "" {
+				list = onlyAbout(about, list)
+				pages.None = fmt.Sprintf("no matching event is about %q; names are case-sensitive, and a group is written as @NAME", about)
 			}
 			if !cmd.Flags().Changed("last") {
 				if csv {
@@ -238,6 +221,7 @@ func logList(e *cli.Env) *cobra.Command {
 	sinceFlag(c, &since, "events")
 	c.Flags().Var(cli.Instant{Into: &until}, "until", "only events before this time")
 	c.Flags().StringVar(&query.Actor, "actor", "", "only events caused by this person or node: ada, node/n1")
+	c.Flags().StringVar(&about, "about", "", "only events that affect this `identity` or group: ada, administrator/ada, @officers")
 	listflag.Var(c.Flags(), &query.Actions, "action", "only these `actions`: key.suspend, or key. for all key actions")
 	e.CompleteFlag(c, "subject", cli.KeySubjects)
 	cli.Complete(c, "action", actions()...)
@@ -246,6 +230,27 @@ func logList(e *cli.Env) *cobra.Command {
 	kept.flags(c)
 	cli.CSVFlag(e, c, &csv, "print CSV for a spreadsheet")
 	return c
+}
+
+// onlyAbout narrows a list to the events about one identity. It skips empty pages, because a table fits its header to the first page.
+func onlyAbout(name string, list eventLister) eventLister {
+	return func(ctx context.Context, query *vaultpb.ListEventsRequest, options ...grpc.CallOption) (*vaultpb.EventList, error) {
+		ask := func(q *vaultpb.ListEventsRequest) (*vaultpb.EventList, error) { return list(ctx, q, options...) }
+		next := proto.CloneOf(query)
+		var archived *vaultpb.LogFloor
+		for {
+			page, err := logline.Search(name, next, ask)
+			if err != nil {
+				return nil, err
+			}
+			archived = cmp.Or(archived, page.GetArchived())
+			if len(page.GetItems()) > 0 || page.GetNextPageToken() == "" {
+				page.Archived = archived
+				return page, nil
+			}
+			next.PageToken = page.GetNextPageToken()
+		}
+	}
 }
 
 // actions are the names of all that the log can have: not of what only reads, or uses a key.
@@ -314,10 +319,9 @@ func wholeSubject(ctx context.Context, list eventLister, name string) (string, e
 	}
 	switch len(found) {
 	case 0:
-		return "", kind.New(kind.NotFound, fmt.Sprintf("no event has the subject %q; give a key's whole name, not its folder; "+
-			"events about a person have the certificate as their subject", name),
-			map[string]string{kind.MetaTry: "conclave log list -o wide, with --action certificate. for people's certificates, " +
-				"or --actor NAME for what they did"})
+		return "", kind.New(kind.NotFound, fmt.Sprintf("no event has the subject %q; give a key's whole name, not its folder, "+
+			"and use --about for a person", name),
+			map[string]string{kind.MetaTry: suggest.Command("conclave log list --about %s", name)})
 	case 1:
 		return found[0], nil
 	}

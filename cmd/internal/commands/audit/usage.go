@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/logline"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/api"
@@ -42,7 +43,8 @@ func usageCommand(e *cli.Env) *cobra.Command {
 var useTable = cli.Layout{
 	Brief: []cli.Column{
 		cli.At("time"), cli.At("node"), {Title: "ACTION", Value: func(o cli.Object) any { return strings.TrimPrefix(cli.TextOf(o.Get("action")), "key.") }},
-		{Title: "KEY", Value: func(o cli.Object) any { return shortened(cli.TextOf(o.Get("key"))) }}, {Title: "BY", Value: cli.Who("principal")},
+		{Title: "KEY", Value: func(o cli.Object) any { return logline.Shortened(cli.TextOf(o.Get("key"))) }},
+		{Title: "BY", Value: cli.Who("principal")},
 		withVersion(cli.Column{Title: "OUTCOME", Value: useOutcome}),
 	},
 	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id", "count"),

@@ -41,7 +41,9 @@ func TestOnlyChatsGetATestMessage(t *testing.T) {
 		t.Fatalf("%d messages, and the results %v", len(messages), results)
 	}
 	is(t, results[0], Fail, "404")
-	is(t, results[1], NotApplicable, "accepted")
+	if r := results[1]; r.Status != NotApplicable || !strings.HasPrefix(r.Advice, "confirm") {
+		t.Errorf("nobody is asked to confirm: %v", r)
+	}
 	if got := <-messages; !strings.HasPrefix(got, `{"text":"TEST: node `+c.cfg.Node+" ") {
 		t.Errorf("the chat got %s", got)
 	}
