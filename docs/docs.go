@@ -27,7 +27,9 @@ var Contents = []Section{
 	{"Guides: access and approvals", "guides", []string{"credentials", "login", "access", "approvals"}},
 	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
 	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
-	{"Operations", "operations", []string{"containers", "datacenters", "devices", "backup", "upgrade", "monitoring"}},
+	{"Operations", "operations", []string{
+		"containers", "datacenters", "devices", "backup", "monitoring", "upgrade", "older-releases",
+	}},
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",

@@ -137,7 +137,7 @@ func shownTexts(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (d.Name() == "testdata" || file == "cmd/e2e" || file != "." && strings.HasPrefix(d.Name(), ".")):
 			return fs.SkipDir
-		case strings.HasSuffix(file, "_test.go") || file == "CHANGELOG.md" || file == "cmd/internal/cli/spellings.go":
+		case strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "CHANGELOG") || file == "cmd/internal/cli/spellings.go":
 			return nil
 		case !slices.Contains(strings.Fields(".go .md .html .js .json .proto .service .sh .txt .yaml .yml"), path.Ext(file)):
 			return nil
