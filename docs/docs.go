@@ -28,7 +28,7 @@ var Contents = []Section{
 	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
 	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
 	{"Operations", "operations", []string{
-		"containers", "datacenters", "devices", "backup", "monitoring", "upgrade", "older-releases",
+		"containers", "datacenters", "devices", "backup", "monitoring", "maintenance", "upgrade", "older-releases",
 	}},
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
