@@ -33,7 +33,7 @@ var Contents = []Section{
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
-		"policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats",
+		"key-states", "policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats",
 	}},
 	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }
