@@ -17,7 +17,7 @@ type Section struct {
 
 // Contents lists every page once. README.md in this folder and "conclave help" are made from it.
 var Contents = []Section{
-	{"Start", "start", []string{"install", "quick-start", "concepts", "first-cluster", "production", "glossary"}},
+	{"Start", "start", []string{"install", "quick-start", "concepts", "production", "first-cluster", "glossary"}},
 	{"Guides: using keys", "guides", []string{
 		"use-keys", "manage-keys", "import-export", "programs", "console", "wallets", "wallet-clients",
 	}},

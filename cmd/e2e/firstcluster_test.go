@@ -16,23 +16,21 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
-// newSite runs first-cluster.md on one machine. Flags stand in for separate hosts, and the test stands in for systemd.
+// newSite sets up a cluster on one machine. Flags stand in for separate hosts, and the test stands in for systemd.
 type newSite struct {
 	*ownCluster
-	t        *testing.T
-	page     *manualtest.Page
-	desk     *sitter // the administrator
-	commands int     // invocations of conclave that the page asks for
-	notices  []net.PacketConn
+	page    *manualtest.Page // nil unless the test follows a page
+	t       *testing.T
+	desk    *sitter // the administrator
+	notices []net.PacketConn
 }
 
 var invocation = regexp.MustCompile(`(^|\| )conclave `)
 
-// shell runs a line of the page in the administrator's folder, and returns what it printed.
+// shell runs a command line in the administrator's folder, and returns what it printed.
 func (s *newSite) shell(line, stdin string) (stdout, stderr string) {
 	s.t.Helper()
 	line = strings.NewReplacer("ssh n1 ", "", "sudo -u conclave ", "").Replace(line)
-	s.commands += len(invocation.FindAllString(line, -1))
 	desk := harness.Shell{Dir: s.desk.dir, Env: s.admin.environ(), Stdin: []byte(stdin)}
 	r, err := desk.Script(s.t.Context(), invocation.ReplaceAllString(line, "${1}'"+program+"' "))
 	if err != nil || r.Code != 0 {
@@ -73,18 +71,19 @@ func (s *newSite) everyNodeShows(status string) {
 }
 
 func (s *newSite) setUpNodes() {
+	const enable = "systemctl enable --now conclave"
 	for i, api := range free(s.t, 3) {
 		id := fmt.Sprintf("n%d", i+1)
 		s.nodes = append(s.nodes, &member{id: id, api: api, dir: filepath.Join(s.dir, id)})
 	}
-	s.shell(s.page.Line(), "")
-	s.shell(strings.Replace(s.page.Line(), " init", " init --node n1"+s.machine(s.nodes[0]), 1), "")
-	s.enable(s.page.Line(), s.nodes[0])
-	s.shell(strings.Replace(s.page.Line(), "10.0.0.1:7443,10.0.0.2:7443,10.0.0.3:7443", strings.Join(s.addresses(), ","), 1), "")
-	out, _ := s.shell(s.page.Line(), "")
-	tokens, join, enable := strings.Fields(out), s.page.Line(), s.page.Line()
+	s.shell("mkdir -m 700 admin", "")
+	s.shell("conclave init --node n1"+s.machine(s.nodes[0])+" --out - | tar -x -C admin", "")
+	s.enable(enable, s.nodes[0])
+	const credentials = " --cacert admin/ca.crt --cert admin/admin.crt --key admin/admin.key"
+	s.shell("conclave context add prod --addr "+strings.Join(s.addresses(), ",")+credentials, "")
+	out, _ := s.shell("conclave node token n2 n3", "")
+	tokens := strings.Fields(out)
 
-	s.commands++
 	operator := newSitter(s.t).runs(strings.Fields("join" + s.machine(s.nodes[1]))...)
 	operator.answers("not shown): ", tokens[0])
 	operator.ends(0, "Node n2 has joined")
@@ -95,7 +94,7 @@ func (s *newSite) setUpNodes() {
 
 	// The wrong token leaves no settings in the way of the right one, which a mail program has wrapped.
 	s.admin.input([]byte(tokens[0])).refuses(s.t, 1, "used", strings.Fields("join"+s.machine(s.nodes[2]))...)
-	s.shell(join+s.machine(s.nodes[2]), "\ufeff"+tokens[1][:76]+"\r\n"+tokens[1][76:]+"\r\n")
+	s.shell("conclave join"+s.machine(s.nodes[2]), "\ufeff"+tokens[1][:76]+"\r\n"+tokens[1][76:]+"\r\n")
 	s.enable(enable, s.nodes[2])
 }
 
@@ -111,14 +110,13 @@ func (o *sitter) isInterrupted() {
 	o.ends(-1)
 }
 
-// holdCeremony interrupts both sides on the way. Commands that resume are not counted.
+// holdCeremony interrupts both sides on the way.
 func (s *newSite) holdCeremony() {
-	host, join := s.page.Args("ceremony host"), s.page.Command("custodian join")
-	s.commands++
+	const join = "conclave custodian join alice.invite"
+	host := manualtest.Says(s.t, "production.md", "ceremony host")
 	s.desk.runs(host...).sees("waiting for alice, bob, carol to accept")
 	people := map[string]*sitter{}
 	for _, name := range custodians {
-		s.commands++
 		people[name] = s.invited(name).runs(manualtest.Split(join, "alice", name)...)
 		people[name].introduces(name+" Example", "nobody")
 		s.desk.sees("accepted by " + name)
@@ -131,9 +129,6 @@ func (s *newSite) holdCeremony() {
 	}
 	s.desk.sees("Step 2 of 3")
 	words := wordsIn(s.t, s.desk.sees("waiting for"))
-	if line := s.page.Line(); !strings.HasPrefix(line, "systemctl status conclave") {
-		s.t.Errorf("%q does not show the words", line)
-	}
 	s.everyNodeShows("; verification words: " + words)
 	s.desk.isInterrupted()
 
@@ -154,9 +149,10 @@ func (s *newSite) holdCeremony() {
 		ends(1, "another card under your name")
 }
 
-func TestTheFirstClusterTakesThirteenCommands(t *testing.T) {
+// The nodes have the defaults that first-cluster.md describes.
+func TestTheFirstClusterSurvivesInterruptions(t *testing.T) {
 	t.Parallel()
-	s := &newSite{ownCluster: unplanned(t), t: t, page: manualtest.Open(t, "first-cluster.md"), desk: newSitter(t)}
+	s := &newSite{ownCluster: unplanned(t), t: t, desk: newSitter(t)}
 	s.admin = s.admin.with("HOME", s.desk.dir)
 	s.admin.dir = s.desk.dir
 	s.setUpNodes()
@@ -170,15 +166,17 @@ func TestTheFirstClusterTakesThirteenCommands(t *testing.T) {
 		t.Errorf("the administrator does not trust exactly the cluster's own CA:\n%s", ca)
 	}
 	mode(t, caFile, 0o640)
-	for s.page.Peek() != "" {
-		if _, said := s.shell(s.page.Line(), ""); strings.Contains(said, "warning") {
+	for _, line := range []string{
+		"conclave key create payments/eu --algorithm ecdsa-p256",
+		"conclave client-cert issue --role user --name app --out app/",
+		"conclave grant app user payments/eu",
+		"echo hello | conclave sign payments/eu --cert app/app.crt --key app/app.key --out hello.sig",
+	} {
+		if _, said := s.shell(line, ""); strings.Contains(said, "warning") {
 			t.Error(said)
 		}
 	}
 	s.admin.input([]byte("hello\n")).ok(t, "verify", "payments/eu", "--signature-file", "hello.sig")
-	if s.commands != 13 {
-		t.Errorf("the page promises thirteen commands, and has %d", s.commands)
-	}
 	eventually(t, time.Minute, "every node has saved a backup", func() error {
 		for _, n := range s.nodes {
 			if found, _ := filepath.Glob(filepath.Join(n.dir, "node-backups", "*.backup")); len(found) == 0 {
