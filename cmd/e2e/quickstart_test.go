@@ -77,6 +77,7 @@ func TestQuickStart(t *testing.T) {
 	script = refused.ReplaceAllString(script, `code=0; ${1} || code=$$?; test $$code = ${2}`)
 	reader := caller{env: map[string]string{}, dir: t.TempDir()}
 	reader.bash(t, "{\n"+script+"\n} >output\ngrep -x 'Verified OK' output\ngrep -x hello output")
+	reader.bash(t, `grep -E '"signature": ?"[A-Za-z0-9+/]{80}' output`)
 
 	readme, err := os.ReadFile("../../README.md")
 	if err != nil {

@@ -112,8 +112,8 @@ part vault-clients "the client libraries of Vault and OpenBao, and the requests 
   install="jq"
 part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" \
   package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens"
-part hvac "Debian's hvac logs in by AppRole, enables mounts and uses transit keys" \
-  package=interop/vault tests="TestHvac" install="jq $hvac"
+part hvac "Debian's hvac logs in by AppRole, enables mounts, uses transit keys and runs the README's example" \
+  package=interop/vault tests="TestHvac TestTheReadmesApplication" install="jq $hvac"
 part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" \
   package=interop/vault tests="TestAnsible" \
   install="jq $hvac ansible:/usr/lib/python3/dist-packages/ansible_collections/community/hashi_vault"
