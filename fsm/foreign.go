@@ -143,6 +143,9 @@ func (a ForeignAuthority) issuer() string {
 	return a.Provider.Issuer + " by claim " + a.Provider.SubjectClaim
 }
 
+// vouchesFor reports whether an identity or group is one of the authority's.
+func (a ForeignAuthority) vouchesFor(w Who) bool { return w.Authority() == a.Name }
+
 func foreignSubject(name string) string { return "authority/" + name }
 
 // apply is always a restriction, also for a new authority: when it is acknowledged, every node goes by this rule and by no other.
@@ -177,7 +180,7 @@ func (c TrustAuthority) apply(x *execution) error {
 		return refuse(CodeExists, "%s was trusted before, and grants and labels may still name its users: "+
 			"if it is the same one, pass --returning; otherwise choose another name", a.Name)
 	}
-	if err := cmp.Or(x.demandIf(true, approveGrant), x.roomForBarrier()); err != nil {
+	if err := cmp.Or(x.demandForCredential(true, a.vouchesFor), x.roomForBarrier()); err != nil {
 		return err
 	}
 	if !known {
@@ -400,7 +403,15 @@ func (c DenyForeign) apply(x *execution) error {
 		return refuse(CodeLimit, "%d certificates and identities of %s are denied, which is the limit: "+
 			"undo the denials of expired certificates, or distrust the CA", len(a.Denied), a.Name)
 	}
-	if err := cmp.Or(x.demandIf(c.Undo, approveGrant), x.roomForBarrier()); err != nil {
+	readmits := func(w Who) bool {
+		if c.Serial != "" { // the state does not know whose certificate it is, and the denial counts under every rule for its CA
+			return a.vouchesFor(w) || slices.ContainsFunc(x.state.Foreign().siblings(&a), func(b *ForeignAuthority) bool {
+				return b.vouchesFor(w)
+			})
+		}
+		return (a.vouchesFor(w) && w.IsGroup()) || w.Alike(Who(a.Name+"/"+names[0]))
+	}
+	if err := cmp.Or(x.demandForCredential(c.Undo, readmits), x.roomForBarrier()); err != nil {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged

@@ -9,6 +9,12 @@ import (
 // A grant of ActionSignOff lets a job sign off without asking anyone, so the approvals to destroy are given once, for the grant.
 // The grant records them, because a key with other approvers can come into its scope later.
 
+// What approvers are told. Requests store these texts, so they never change.
+const (
+	whyGivesSignOff = "a holder of sign-off decides alone which versions can be destroyed"
+	whyActsAsHolder = "it lets someone act as a holder of sign-off, who decides alone which versions can be destroyed"
+)
+
 func (r *Rule) givesSignOff() bool { return !r.Deny && r.Names(ActionSignOff.Deed()) }
 
 // has reports whether a key is in the scope.
@@ -31,7 +37,7 @@ func (s *State) classesIn(scope Scope) []string {
 
 // demandForSignOff asks for the second factor and the approvals to destroy the keys of a grant of sign-off, and returns those
 // approvals. Other grants need none.
-func (g *Grant) demandForSignOff(x *execution) ([]Approval, error) {
+func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	if !g.givesSignOff() {
 		return nil, nil
 	}
@@ -47,7 +53,32 @@ func (g *Grant) demandForSignOff(x *execution) ([]Approval, error) {
 	for _, rule := range slices.Concat(rules, g.Approved) {
 		merged.add("", rule)
 	}
-	return merged.Rules, x.need("a holder of sign-off decides alone which versions can be destroyed", merged.Rules...)
+	return merged.Rules, x.need(why, merged.Rules...)
+}
+
+// demandForCredential asks for the approvals of a command that lets its caller, or a third party, act under a name. reaches reports
+// whether that includes an identity, or a group of an authority. Acting as a holder of sign-off is as good as getting their grant,
+// so it needs the same approvals. Denies and conditions are ignored, because they can stop applying without those approvers.
+func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) error {
+	if err := x.demandIf(isNew, approveGrant); err != nil || !isNew || x.state.FeatureLevel() < KeptLevel {
+		return err
+	}
+	access := x.state.Access()
+	for _, g := range access.naming(func(g *Grant) bool { return g.givesSignOff() && access.heldBy(g, reaches) }) {
+		if _, err := g.demandForSignOff(x, whyActsAsHolder); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// heldBy reports whether a grant names someone who matches, directly or through a group of the cluster.
+func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
+	if !g.Who.IsGroup() || g.Who.Authority() != "" {
+		return matches(g.Who)
+	}
+	group := a.Group(string(g.Who[1:]))
+	return group != nil && slices.ContainsFunc(group.Members, func(m Member) bool { return matches(m.Who) })
 }
 
 // demandForMoveUnderSignOff asks for the approvals to destroy a key that comes under a class's grant of sign-off. The approvers of

@@ -118,7 +118,8 @@ func (c RenewToken) apply(x *execution) error {
 		return refuse(CodeDenied, "token %s was revoked or has expired; an administrator with a certificate can renew an expired token, or "+
 			"create another: conclave token create", token.Serial)
 	}
-	if err := x.demandIf(!token.valid(x.state.now), approveGrant); err != nil { // it is as good as a new one
+	revived := !token.valid(x.state.now) // it is then as good as a new one
+	if err := x.demandForCredential(revived, WhoOf(c.holder(x.state)).Alike); err != nil {
 		return err
 	}
 	next := *token.Token
