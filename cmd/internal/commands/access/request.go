@@ -1,12 +1,9 @@
 package access
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,7 +91,7 @@ the requester executes it with conclave request wait, or by running the same com
 conclave request list shows the waiting commands, and conclave request rules shows which operations need approval. See conclave help
 approvals.`,
 	}
-	c.AddCommand(requestList(e), requestShow(e), requestDecide(e, true), requestDecide(e, false), requestWait(e))
+	c.AddCommand(requestList(e), requestShow(e), requestApprove(e), requestReject(e), requestWait(e))
 	c.AddCommand(requestRules(e), requestRequire(e))
 	return c
 }
@@ -167,63 +164,6 @@ func requestShow(e *cli.Env) *cobra.Command {
 		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
 		return showRequest(cmd.Context(), e, c, reply, err)
 	})
-}
-
-func requestDecide(e *cli.Env, approve bool) *cobra.Command {
-	var reason, digest string
-	c := &cobra.Command{Use: "reject ID",
-		Short: "Reject a request (one approver is enough), or withdraw your own",
-		Args:  cobra.ExactArgs(1), ValidArgsFunction: e.Completing(cli.FirstArgument(requestIDs))}
-	if approve {
-		c.Use, c.Short = "approve ID", "Approve a request by signing it with your certificate's key or as a custodian"
-		c.Example = `  conclave request approve ID --digest "$(sha256sum <SHA256SUMS)"`
-		c.Flags().StringVar(&digest, "digest", "",
-			"approve only if the request is to sign this `hex` digest, which you computed yourself; otherwise exit with code 9")
-		e.AsksFirst(c)
-	}
-	cli.WhyFlag(c, &reason, false)
-	return AsApprover(e, c, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		reply, err := c.GetRequest(cmd.Context(), &vaultpb.GetRequestRequest{Id: args[0]})
-		if err != nil {
-			return err
-		}
-		if reply.GetRequest().GetId() != args[0] {
-			return kind.New(kind.NotVerified,
-				"the node returned a different request from the one you asked for: sign nothing, and tell an administrator", nil)
-		}
-		words, err := inWords(cmd.Context(), e, c, reply.GetRequest(), approve && !e.Flags.Yes && e.Person())
-		if err == nil && cmd.Flags().Changed("digest") {
-			err = signs(reply.GetRequest(), digest)
-			words += "It is for the digest that you gave.\n"
-		}
-		if err == nil && approve {
-			err = e.Confirm(cmd.Context(), words+"Your signature will approve this request.")
-		}
-		if err != nil {
-			return err
-		}
-		reply, err = c.Decide(cmd.Context(), reply.GetRequest(), approve, reason)
-		return showRequest(cmd.Context(), e, c, reply, err)
-	})
-}
-
-// signs checks that a request is for a signature of a digest, by the bytes that approvers sign. What sha256sum prints after a digest is left out.
-func signs(r *vaultpb.ChangeRequest, digest string) error {
-	digest, _, _ = strings.Cut(digest, " ")
-	want, err := hex.DecodeString(digest)
-	if err != nil || !slices.Contains(cli.DigestSizes, len(want)) { // also an empty one: the command that was to compute it has failed
-		return cli.BadArgument("--digest needs 64, 96 or 128 hexadecimal digits; nothing was approved", "")
-	}
-	command, _ := fsm.DecodeCommand(r.GetCommand())
-	switch use, _ := command.(fsm.UseKey); {
-	case use.Operation != fsm.OpSign:
-		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is not for a signature; nothing was approved", r.GetId()),
-			map[string]string{kind.MetaTry: suggest.Command("conclave request show %s", r.GetId())})
-	case !bytes.Equal(want, use.Digest) && !bytes.Equal(want, use.SHA256):
-		return kind.New(kind.NotVerified, fmt.Sprintf("request %s is for the digest %x%x, and yours is %x: the file, the time or the program differs; nothing was approved", r.GetId(), use.Digest, use.SHA256, want),
-			map[string]string{kind.MetaTry: suggest.Command("conclave request reject %s", r.GetId())})
-	}
-	return nil
 }
 
 func requestWait(e *cli.Env) *cobra.Command {
