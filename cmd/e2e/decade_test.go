@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -125,13 +124,6 @@ func newDecade(t *testing.T) *decade {
 	d.types(settingUp, "grant ledger sign-off ledger")
 	d.work()
 	return d
-}
-
-// withFiles returns a caller with the credential that a directory on the desk has for a name.
-func (d *decade) withFiles(dir, name string) caller {
-	dir = filepath.Join(d.desk.dir, dir)
-	return d.app.with("CONCLAVE_CACERT", dir+"/ca.crt").
-		with("CONCLAVE_CERT", dir+"/"+name+".crt").with("CONCLAVE_KEY", dir+"/"+name+".key")
 }
 
 // administrator starts the cron job of a person whose files are in a directory of their own name.

@@ -35,6 +35,7 @@ type productionSite struct {
 
 	taken     map[string]string  // the page's commands so far, by the text that take was given
 	people    map[string]*sitter // the custodians
+	officers  map[string]caller  // the same people, with their certificates
 	ben, app  caller
 	cronJob   []string // with which a person renews their certificate
 	timerUnit []string // with which an application does
@@ -296,6 +297,7 @@ func (s *productionSite) setUp(addOthers func()) {
 	}
 	s.take("crontab -e")
 	s.ben.ok(t, s.cronJob...)
+	s.addOfficers()
 	s.app = s.addApplication()
 
 	s.take("scp n1:/usr/share/conclave/policy.yaml .")
@@ -330,4 +332,6 @@ func TestTheProductionPage(t *testing.T) {
 	if promise := fmt.Sprintf(" in %d commands", s.typed); !strings.Contains(manualtest.Markdown(t, "production.md"), promise) {
 		t.Errorf("the page does not say %q", promise)
 	}
+	s.addTeam()
+	s.checkWhatCustodiansKeep()
 }

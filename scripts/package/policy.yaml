@@ -5,8 +5,8 @@
 # Add the ID from "conclave status", so that no other cluster accepts the file.
 # cluster: ID
 
-# The first three classes rotate their keys without a person. They need feature
-# level 5.
+# The first three classes rotate their keys without a person. This file needs
+# feature level 6, which a new cluster has.
 classes:
   # For data that you keep. A version encrypts for at most a year, and
   # decrypts until you destroy it. It is not for a blind index, whose old
@@ -56,7 +56,7 @@ classes:
 # Each member needs a credential before you apply the file.
 groups:
   - {name: payments, members: [app]}
-  # - {name: officers, members: [olga, omar, otto]}
+  - {name: officers, members: [alice, bob, carol]}
 
 grants:
   - who: "@payments"
@@ -70,11 +70,13 @@ keys:
 # Keep this section last, and leave it out of the first run: its rules also
 # apply to the rest of the file.
 #
-# A rule without groups is for the custodians, whose identities do not expire.
-# To have others approve, add "groups: [officers]". Keep more approvers than
-# the quorum. See: conclave help approvals
+# A rule without groups is for the custodians, who approve with the files that
+# hold their shares. Keep more approvers than the quorum.
+# See: conclave help approvals
 approvals:
   - {operation: destroy, quorum: 2}
   - {operation: export, quorum: 2}
   # This covers grants, group members, and new credentials for others.
-  - {operation: grant, quorum: 2}
+  # Officers approve with their certificates, and can lower this rule. Whatever
+  # gives the right sign-off also needs the approvals to destroy.
+  - {operation: grant, quorum: 2, groups: [officers]}

@@ -84,7 +84,7 @@ var outOfSight = []string{
 	"A restore has been rehearsed with the current shares: conclave help backup",
 	"A backup, the PINs, the log keys and a checkpoint are kept at a site without nodes.",
 	"Each custodian has copies of their identity file.",
-	"Administrators, approvers and custodians are different people, and nobody else has their keys.",
+	"No administrator is an approver or custodian, and nobody else has their keys.",
 	"The nodes are separate machines in the datacenters that they name, and each TPM or HSM is real hardware.",
 	"The destination of backup.command or archive.write, or a network share, is on another machine and keeps the files.",
 	"No copy of a PIN is on a data disk, and a systemd credential with a PIN is encrypted with the TPM.",
