@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -31,7 +32,8 @@ type productionSite struct {
 	tpmFlags map[*member]string
 	accepted []string // the requirements that depend on the machine that runs the test
 	chatURL  string
-	messages atomic.Int32 // that the chat has received
+	messages atomic.Int32 // that the chat has received, other than tests
+	tests    atomic.Int32
 
 	taken     map[string]string  // the page's commands so far, by the text that take was given
 	people    map[string]*sitter // the custodians
@@ -63,7 +65,13 @@ func newProductionSite(t *testing.T) *productionSite {
 		s.nodes = append(s.nodes, n)
 		s.provision(n)
 	}
-	chat := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.messages.Add(1) }))
+	chat := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "TEST: node") {
+			s.tests.Add(1)
+		} else {
+			s.messages.Add(1)
+		}
+	}))
 	t.Cleanup(chat.Close)
 	ca := filepath.Join(s.dir, "chat.crt")
 	s.desk.must(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chat.Certificate().Raw}), 0o600))
@@ -277,11 +285,15 @@ func (s *productionSite) setUp(addOthers func()) {
 	s.do("conclave join", strings.Fields(s.do("node token"))...)
 	s.startNodes()
 	check, nodes := s.take("doctor --config")
+	onNode := s.admin.with("SSL_CERT_FILE", filepath.Join(s.dir, "chat.crt"))
 	for _, n := range nodes { // the exit code depends on this machine's disk and memory
 		args := manualtest.Split(check, "sudo -u conclave ", "", "/etc/conclave/node.yaml", n.config())
-		if o := s.admin.run(t, args...); !strings.Contains(o.out, "ok    receiver chat") {
+		if o := onNode.run(t, args...); !strings.Contains(o.out, "ok    receiver chat") {
 			t.Error(o)
 		}
+	}
+	if got := int(s.tests.Load()); got != len(nodes) {
+		t.Errorf("the chat got %d test messages", got)
 	}
 	s.generateMasterKey()
 	s.admin.ok(t, s.cronJob...)
