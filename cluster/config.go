@@ -10,10 +10,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
 	"github.com/conclave-vault/conclave/cluster/lease"
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/internal/descriptors"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // NodeID names a node, for people and in the state. On the cluster port a node is its key (Member.Key), whatever name its certificate has.

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/refusal"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
 )

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/descriptors"
+	"github.com/conclave-vault/conclave/internal/refusal"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 func TestNodeURI(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/refusal"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/refusal"
 )
 
 // bridge is the one place where the logs of raft (hclog) and of memberlist (package log) become slog records.

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // mendDisk is openDisk for a node whose files may be damaged. What is damaged is put aside, and the node begins like one that has lost it: the other members have it all. Where

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/refusal"
 )
 
 // drainTime bounds the wait for answers that raft still owes.

@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
-	"github.com/conclave-vault/conclave/cluster/lobby"
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/descriptors"
+	"github.com/conclave-vault/conclave/internal/lobby"
+	"github.com/conclave-vault/conclave/internal/refusal"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cluster/seed"
-	"github.com/conclave-vault/conclave/cluster/seed/powercut"
+	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/seed/powercut"
 )
 
 // watchedStore calls a function before and after each write.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/rejoin"
+	"github.com/conclave-vault/conclave/internal/rejoin"
 )
 
 // raftTransport is raft's transport with two additions: it refuses terms that no election can have led to, and it sends a message that fails on a dead

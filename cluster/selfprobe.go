@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // look is the state of a probe: how long it has taken so far, and its error once it has returned.

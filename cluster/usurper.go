@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/rejoin"
+	"github.com/conclave-vault/conclave/internal/rejoin"
 )
 
 // Raft's followers take any entries from whoever leads in a later term, and give up their own for them. That is right as long as a leader has what was committed, and raft elects no

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cluster/rejoin"
+	"github.com/conclave-vault/conclave/internal/rejoin"
 )
 
 // replace removes a member for good, after another has got its vote.

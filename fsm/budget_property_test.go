@@ -7,8 +7,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 // The rules of the game in which budgets must hold: what nodes do with blocks, and what a leader may say of barriers.

@@ -8,7 +8,7 @@ import (
 	"io"
 	"iter"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // A delta turns one state into a later one. It is the later state's records, framed as in a snapshot, in which each run of records that

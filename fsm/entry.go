@@ -7,7 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // Entry is one proposal: what the log carries. Time is the leader's stamp; until the leader stamps it, it is zero.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // misleading are texts that a user could type, and that the program writes itself somewhere.

@@ -12,7 +12,7 @@ import (
 	"github.com/tidwall/btree"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 func keyNumber(i int) KeyName { return KeyName(fmt.Sprintf("payments/key-%06d", i)) }

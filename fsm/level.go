@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by

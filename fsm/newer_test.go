@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 )
 
 func TestASnapshotOfANewerRelease(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 // randomCommand draws something that is often possible and sometimes not.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // moment is a cluster after one entry.

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 func TestPackedRequestsKeepTheirFieldsAndOrder(t *testing.T) {

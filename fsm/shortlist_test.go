@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 func walked(s *fsm.State, w fsm.KeyWalk) (names []fsm.KeyName) {

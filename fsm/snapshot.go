@@ -12,7 +12,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // A snapshot is: the magic line; records; a length of zero; SHA-256 over everything before. A record is its length and its CRC-32C in four

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 func TestTrimmingChangesNeitherATreeNorItsCopies(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // payout is a withdrawal on any chain. Each letter of its slots is an input; a nonce and the bytes of a transaction are one letter.

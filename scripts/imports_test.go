@@ -57,10 +57,10 @@ var layers = map[string][]string{
 
 // leaves may be imported from any layer, and import only each other.
 var leaves = []string{
-	"cluster/datakey", "cluster/lease", "cluster/lobby", "cluster/refusal", "cluster/rejoin", "cluster/space",
-	"fsm/release", "fsm/warrant", "internal/filelock", "vault/keyinfo/keydates", "vault/quote", "vault/files/textfile",
-	"cluster/descriptors",
-	"vault/files/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits", "internal/hmackey",
+	"internal/datakey", "cluster/lease", "internal/lobby", "internal/refusal", "internal/rejoin", "internal/space",
+	"internal/release", "fsm/warrant", "internal/filelock", "internal/keydates", "internal/quote", "internal/textfile",
+	"internal/descriptors",
+	"internal/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits", "internal/hmackey",
 	"internal/progress", "internal/stall", "internal/pgpcert", "internal/lazyregexp",
 }
 
@@ -121,10 +121,10 @@ func TestImportDirection(t *testing.T) {
 
 func TestEachImportRuleRefusesSomething(t *testing.T) {
 	for _, edge := range [][2]string{
-		{"vault/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
+		{"internal/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
 		{"transport/pipeline", "transport/api"}, {"transport/pipeline", "transport/kmip"}, {"transport/kmip", "vault/guard"},
 		{"transport/client", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
-		{"cluster/store", "vault/quote"}, {"internal/system", "vault/files/wholefile"},
+		{"cluster/store", "internal/quote"}, {"internal/system", "internal/wholefile"},
 	} {
 		if brokenRule(edge[0], edge[1]) == "" {
 			t.Errorf("%s may import %s", edge[0], edge[1])

@@ -107,7 +107,7 @@ func TestPartsWithPropertiesInInteropAreSeeded(t *testing.T) {
 	t.Parallel()
 	rows := partRows(t)
 	for file, source := range goFiles(t, "interop") {
-		if !strings.Contains(source, "/cluster/seed") {
+		if !strings.Contains(source, "/internal/seed") {
 			continue
 		}
 		for part, row := range rows {

@@ -32,8 +32,8 @@ var mayMatchProse = map[string][]string{
 	"a library or another product has no typed error": {
 		"cluster/store/store.go Absent", "cmd/conclave-acme/request.go explain", "cmd/internal/yamlfile/parse.go Parse",
 		"hsm/pkcs11/ckr.go codeName", "vault/audit/feed/webhook/elasticsearch.go bulkReceipt", "vault/audit/feed/webhook/webhook.go post",
-		"vault/files/textfile/causes.go RequestError", "vault/files/textfile/containers.go openPKCS7",
-		"vault/files/textfile/containers.go openPKCS8", "vault/files/textfile/jwk.go openJWK",
+		"internal/textfile/causes.go RequestError", "internal/textfile/containers.go openPKCS7",
+		"internal/textfile/containers.go openPKCS8", "internal/textfile/jwk.go openJWK",
 		"cmd/internal/commands/access/loginflow.go Token", "transport/rest/decodeerror.go fieldError",
 	},
 	"gRPC's ErrorInfo calls its code a reason":  {"cluster/server.go saysRemoved"},

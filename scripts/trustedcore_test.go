@@ -70,13 +70,13 @@ var mayImport = map[string]permits{
 
 // mayUseUnsafe includes cgo, which has the same power.
 var mayUseUnsafe = permits{
-	"hsm/pkcs11/calls.go":                     "calls a device's C module",
-	"cmd/internal/process/bootclock/libc.go":  "reads CLOCK_BOOTTIME through the C library, which saves a system call",
-	"cmd/e2e/harness/clock.go":                "shares a counter with the processes of a test, and is not part of the program",
-	"cluster/lease/clock_linux.go":            "passes a pointer to clock_gettime",
-	"vault/files/wholefile/files_windows.go":  "tells Windows the size of a structure",
-	"vault/files/wholefile/access_windows.go": "finds the account in an entry of an access list",
-	"transport/vaultpb":                       "protoc-gen-go writes it",
+	"hsm/pkcs11/calls.go":                    "calls a device's C module",
+	"cmd/internal/process/bootclock/libc.go": "reads CLOCK_BOOTTIME through the C library, which saves a system call",
+	"cmd/e2e/harness/clock.go":               "shares a counter with the processes of a test, and is not part of the program",
+	"cluster/lease/clock_linux.go":           "passes a pointer to clock_gettime",
+	"internal/wholefile/files_windows.go":    "tells Windows the size of a structure",
+	"internal/wholefile/access_windows.go":   "finds the account in an entry of an access list",
+	"transport/vaultpb":                      "protoc-gen-go writes it",
 
 	// Measured twice by "conclave bench cluster", patched so that each row took turns with one that used string(body) instead.
 	// Small requests and batches of 100 cost the same either way.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/keydates"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
@@ -20,7 +21,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/identity/foreign"
 	"github.com/conclave-vault/conclave/vault/identity/members"
-	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/tang"
 )

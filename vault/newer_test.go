@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release"
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/release"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 )

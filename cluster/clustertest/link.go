@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // These are the values of Linux on Ethernet.

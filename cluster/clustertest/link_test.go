@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/clustertest"
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 const ms = time.Millisecond

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // rounds of one size: 10 virtual minutes each, a fifth of a second in real time, eight times that under the race detector.

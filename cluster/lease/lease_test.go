@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 // fakeClock moves when told to.

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conclave-vault/conclave/cluster/lease"
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 // party is processes that hear each other. Real time passes for all of them; a clock that is frozen stands still.

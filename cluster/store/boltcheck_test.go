@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // boltFile is a file as raft leaves it: it has grown, was compacted, and some of its pages are free.

@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // DeleteStep is how many old entries are deleted in one transaction. Raft's own writes wait for one step at most.

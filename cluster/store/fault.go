@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/descriptors"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // Fault latches the first failure of a disk. Its zero value is not usable; see NewFault.

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/cluster/rejoin"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/rejoin"
 )
 
 // Device keeps a node's storage key, which wraps data keys and never leaves it. The key has an epoch. The device holds one epoch, or two during a roll (hsm.Storage).

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // Keys of stable values that a roll writes. They lie with the log, so that they are lost with it.

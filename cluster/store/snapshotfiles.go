@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
+	"github.com/conclave-vault/conclave/internal/descriptors"
 )
 
 const (

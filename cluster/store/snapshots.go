@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // chunkSize is how much of a snapshot is sealed in one piece. The last chunk is shorter, and may be empty: a snapshot without one was cut.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 )
 
 // Store is a raft.LogStore and raft.StableStore that seals what it hands to the stores below.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 func TestFilesSavedInUTF16WithCRLFVerify(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/internal/seed"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )

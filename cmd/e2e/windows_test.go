@@ -110,7 +110,7 @@ func TestAWindowsUser(t *testing.T) {
 		t.Skip("slow")
 	}
 	w := startWine(t)
-	t.Run("wholefile", func(t *testing.T) { w.passes(t, "vault/files/wholefile/files_windows_test.go") })
+	t.Run("wholefile", func(t *testing.T) { w.passes(t, "internal/wholefile/files_windows_test.go") })
 	t.Run("system", func(t *testing.T) { w.passes(t, "internal/system/system_windows_test.go") })
 	c := unfounded(t, "ceremony")
 	c.found(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/btcsuite/btcd/txscript"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/hsm/k256"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 )
 
 func drawBytes(t *rapid.T, label string) [32]byte {

@@ -1,7 +1,7 @@
 // Package system hides the differences between Linux, macOS and Windows from the packages above it, so that those need no build tags.
 //
 // A node runs only on Linux, but its code is part of the program on every system, because the help is the same everywhere. What only a
-// node needs is in node_linux.go, and fails with errors.ErrUnsupported elsewhere. Secret files are the subject of vault/files/wholefile,
+// node needs is in node_linux.go, and fails with errors.ErrUnsupported elsewhere. Secret files are the subject of internal/wholefile,
 // and the terminal that of cmd/internal/terminal.
 package system
 

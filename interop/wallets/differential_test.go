@@ -16,7 +16,7 @@ import (
 	"github.com/ethereum/go-ethereum/signer/core/apitypes"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )
 

@@ -132,7 +132,7 @@ part_slow-hsm() { unshortened hsm; }
 
 part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" seeded=yes
 part_slow-fsm() {
-  gotest ./fsm/release/... ./fsm/warrant
+  gotest ./internal/release/... ./fsm/warrant
   gotest -cover ./fsm | awk '
     { print }
     { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // BoundaryRemedy says how a cluster gets the boundary of its devices.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // unnamedCallers stands for callers whom the record lacks, or whose names the reader may not see.

@@ -3,8 +3,8 @@ package advice
 import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/internal/keydates"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 )
 
 // LastUse returns the latest use of any version that the catalog knows of, or nil.

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 var keepTexts = map[fsm.KeepCause]string{

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 func viewsOf(s *vaultpb.StatusReply) (views []topology.View) {

@@ -8,10 +8,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // wording describes a row of alert.Rules with the names that an alert must not have. The row's predicate decides whether it is shown.

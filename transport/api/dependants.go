@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/keydates"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
-	"github.com/conclave-vault/conclave/vault/keyinfo/keydates"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 

@@ -15,7 +15,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // Defaults and limits of Config.

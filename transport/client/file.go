@@ -12,7 +12,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"

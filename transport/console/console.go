@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Prefix is that of all its paths.

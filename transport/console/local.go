@@ -18,8 +18,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 

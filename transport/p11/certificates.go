@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 const (

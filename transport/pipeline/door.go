@@ -11,9 +11,9 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/refusal"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/usage"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/internal/stall"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // reloadWait is how long a handshake waits for the files. A reload that takes longer completes in the background.

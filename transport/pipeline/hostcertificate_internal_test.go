@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // writeHostCertificate replaces two files with a certificate that expires in the given year, and its RSA key.

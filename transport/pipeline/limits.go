@@ -3,7 +3,7 @@ package pipeline
 import (
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
+	"github.com/conclave-vault/conclave/internal/descriptors"
 )
 
 // Limits of the API port, all of them. What strangers can take: maxUnproved connections for handshakeTimeout, and the memory of maxGreetings, each

@@ -9,8 +9,8 @@ import (
 	"net"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/refusal"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/policy"
 )

@@ -22,8 +22,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/conclave-vault/conclave/cluster/descriptors"
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/descriptors"
+	"github.com/conclave-vault/conclave/internal/refusal"
 	"github.com/conclave-vault/conclave/transport/traces"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/policy"

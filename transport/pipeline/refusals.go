@@ -3,7 +3,7 @@ package pipeline
 import (
 	"cmp"
 
-	"github.com/conclave-vault/conclave/cluster/refusal"
+	"github.com/conclave-vault/conclave/internal/refusal"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // The decoders' errors quote the input, which may be a plaintext or a secret, and applications log the errors that they get.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/replica"
 )

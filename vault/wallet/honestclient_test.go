@@ -12,8 +12,8 @@ import (
 
 	"github.com/btcsuite/btcd/btcutil/base58"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 	"github.com/conclave-vault/conclave/vault/control"
 )
 

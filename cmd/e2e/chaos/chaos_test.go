@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // TestCampaign runs a short one: everything in it is real, only shorter. It must find nothing, and must have looked.

@@ -22,7 +22,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 	"github.com/conclave-vault/conclave/transport/client"
 )
 

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // options are the program's flags.

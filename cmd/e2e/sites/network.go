@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // network has a namespace for each node, and carries the packets between them. The nodes of a site share its links.

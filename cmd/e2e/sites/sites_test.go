@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 const ms = time.Millisecond

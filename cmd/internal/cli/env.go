@@ -25,11 +25,11 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/manual"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
+	"github.com/conclave-vault/conclave/internal/quote"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Env is what commands have in common: the connection to the cluster, output, the terminal. A command is a function that takes it; those of other packages

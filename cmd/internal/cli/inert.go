@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 // Everything that a command prints for people leaves through write or through messages. Both neutralise control and bidirectional

@@ -15,7 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // maxPublicKeyFile bounds a file with a public key: the largest there is has a few KiB in PEM.

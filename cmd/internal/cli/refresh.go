@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // Every calls refresh now, and again after each pause, until ctx ends.

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/document"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Look is how a person is shown values. Programs get them from -o json, which knows nothing of it.

@@ -22,7 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // MaxDownload bounds in bytes a cloud's file, and each file in an archive. The largest is a Google import job with its attestation.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
+	"github.com/conclave-vault/conclave/internal/datakey"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/internal/stall"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // Limits of a PIN.

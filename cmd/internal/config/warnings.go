@@ -9,7 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // Warnings names the lines of a file that may not mean what they seem to. They are no errors, because releases started with such files.

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // cardBytes is more than a card has: what is longer is none, and is not read to its end.

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // A machine that left the cluster can show what it knew then: an old roster, old members. So a custodian's program lets no share and no signature go before more than half

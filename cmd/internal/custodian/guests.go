@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // guest is a person invited to a hosted ceremony. Their invitation and their card are files, from which the host resumes.

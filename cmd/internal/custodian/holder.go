@@ -17,10 +17,10 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 

@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // rollbackSuffix ends the name of the copy that keepForRollback makes.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/conclave-vault/conclave/cluster/store"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Format is the data format that this release reads and writes. Format 1 did not encrypt its logs and was never released. Release f15aee9

@@ -10,10 +10,10 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // KeepRequest keeps what custodians are asked. The answers are sealed to keys that a rehearsal wipes, so none takes the place of a request in earnest.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // The other names in a data directory. Those that every release must find are in datadir.go.

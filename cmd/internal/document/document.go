@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Object is a JSON object whose members keep their order. Values are object, []any, string, bool, integers, json.Number,

@@ -16,9 +16,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Recover guides a recovery from the disk of a surviving node. The node stays locked while the custodians answer, so that its server

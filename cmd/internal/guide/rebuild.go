@@ -14,9 +14,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
 	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // rebuild follows the new epoch from its stopped first node to a cluster whose nodes are all unsealed.

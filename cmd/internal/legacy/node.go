@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // ErrNotLegacy means that a directory is not the data directory of a node of release f15aee9.

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/conclave-vault/conclave/cluster/store"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // newestSnapshot reads the snapshot with the highest index in a data directory. Without one, it returns the empty state.

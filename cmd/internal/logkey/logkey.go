@@ -27,12 +27,12 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/release"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Secret is a node's log key.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 )
 
 func TestALogKeyOfANewerRelease(t *testing.T) {

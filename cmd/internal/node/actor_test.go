@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
+	"github.com/conclave-vault/conclave/internal/seed"
 )
 
 // actor is one goroutine of a campaign. It draws from its own generator, so the seed alone decides what it does and in which order.

@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // TestANodeSavesBackups: as its configuration says, with what was restricted since within a minute, and every node's status shows it.

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/token"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // Credentials are the files that a client needs, and when the certificate ends. MadePIN: the file with the PIN of the node's token was made too.

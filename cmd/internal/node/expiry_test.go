@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"

@@ -13,9 +13,9 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/stall"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/transport/traces"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // maxWorn bounds the keys that a scrape counts one by one.

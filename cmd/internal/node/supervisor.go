@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/identity/members"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // WithIncrement adds the file with the keys that were made after a backup, if a node has saved one beside it.

@@ -13,16 +13,16 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/logkey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // later is a file that knows what was revoked after a backup.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Join is the advice for a machine that is to join after a restore or a recovery.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Review says how a new node's settings compare with a lost node's.

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/conclave-vault/conclave/internal/quote"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // maxAnswer bounds what is read as an answer; the longest is a join token, which grows with the number of nodes.

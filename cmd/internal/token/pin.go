@@ -10,14 +10,14 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/conclave-vault/conclave/cluster/rejoin"
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/rejoin"
 	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // The file that hsm.pin names and the token cannot change in one step. So the new PIN is first written beside the file, then the token takes

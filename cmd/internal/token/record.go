@@ -13,9 +13,9 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/datadir"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/internal/system"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/internal/stall"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // SoftFile is the embedded token's file in a node's data folder.

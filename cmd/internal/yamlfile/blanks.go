@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // oddSpace matches the spaces of web pages and word processors, which YAML reads as letters.

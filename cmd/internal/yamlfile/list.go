@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 const (

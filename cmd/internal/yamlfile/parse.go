@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // maxValues bounds memory: each name and value takes about 200 bytes, however short it is. DecodeList reads longer lists in parts.

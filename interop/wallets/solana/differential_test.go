@@ -20,8 +20,8 @@ import (
 	"github.com/gagliardetto/solana-go/programs/token"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 	ours "github.com/conclave-vault/conclave/vault/wallet/solana"

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Fact is one line of a brief. Its value may contain users' text.

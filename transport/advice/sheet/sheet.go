@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 // Column is the name of a column, and how a row gives its cell.

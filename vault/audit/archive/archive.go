@@ -14,12 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Head is the end of the lifecycle log, signed by the node.

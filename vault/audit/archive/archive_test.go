@@ -19,8 +19,8 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/datakey"
 	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/journal"

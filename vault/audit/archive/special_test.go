@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 func TestAPipeInALogsFolderIsNotWaitedFor(t *testing.T) {

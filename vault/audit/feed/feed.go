@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/journal"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // Sink is the wire to one receiver. One goroutine calls it.

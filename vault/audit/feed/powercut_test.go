@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
-	"github.com/conclave-vault/conclave/cluster/seed/powercut"
+	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/seed/powercut"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/files"
 )

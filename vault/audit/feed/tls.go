@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/internal/stall"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // maxKeyBytes bounds the file of the private key.

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/internal/system"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // FloorSuffix ends the name of the file that says where a journal begins. The name begins with the leaf, as a segment's does. The content is the frontier, sealed.

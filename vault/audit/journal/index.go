@@ -13,8 +13,8 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // An index stands beside a segment that is full: for each record a keyed hash of its subject and its place, sorted, so that the

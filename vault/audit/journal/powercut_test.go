@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
-	"github.com/conclave-vault/conclave/cluster/seed/powercut"
+	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/seed/powercut"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 )
 

@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/internal/system"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // MaxRecord bounds one record; those of both logs are a few hundred bytes, and their free text is limited to less than 64 KiB. The rest is room for a seal.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/conclave-vault/conclave/fsm/release"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/release"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // versionRoom is how many bytes longer than ours the magic of another version can be.

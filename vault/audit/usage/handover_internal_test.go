@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
 var someOrigin = Origin{Node: "n3", Key: []byte{3}, JoinedAt: time.Unix(3, 0)}

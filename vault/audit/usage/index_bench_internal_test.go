@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
 // BenchmarkSummary measures what the summary costs for each use when 100,000 keys take turns, so that no two uses

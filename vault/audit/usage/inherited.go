@@ -14,7 +14,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

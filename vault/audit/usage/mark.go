@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/space"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // markFile says beside the segments since when uses stay out of the log that no record in it counts. It is needed when there is no space for a record, so it takes

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

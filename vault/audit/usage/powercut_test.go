@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
-	"github.com/conclave-vault/conclave/cluster/seed/powercut"
+	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/seed/powercut"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
 // A record's data on the disk is: the clear part of its entry ‖ the rest, sealed. The seal covers the clear part and the record's number.

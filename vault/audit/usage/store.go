@@ -18,7 +18,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
 // The summary is one bbolt bucket. Each value is CBOR, sealed under the log key and bound to its key, which begins with one of these.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

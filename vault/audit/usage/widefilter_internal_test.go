@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
+	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
 // crowd records one use each of that many other keys.

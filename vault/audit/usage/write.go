@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-vault/conclave/cluster/datakey"
-	"github.com/conclave-vault/conclave/cluster/space"
+	"github.com/conclave-vault/conclave/internal/datakey"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 )
 

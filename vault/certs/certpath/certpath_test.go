@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/internal/testgate"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/vault/certs/certpath"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // workshop is a folder in which openssl makes certificates.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 )
 

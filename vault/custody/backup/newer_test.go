@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 

@@ -10,7 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // cardVersion starts a custodian's public card; another layout gets another number.

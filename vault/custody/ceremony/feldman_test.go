@@ -12,7 +12,7 @@ import (
 	"github.com/cloudflare/circl/secretsharing"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 

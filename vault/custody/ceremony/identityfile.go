@@ -13,9 +13,9 @@ import (
 	"filippo.io/age/armor"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/release"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // scryptWork is log2 of scrypt's cost for a passphrase: 2^18 takes about a second, age's own choice. Only tests change it.

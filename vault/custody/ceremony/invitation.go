@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // Contact is where a custodian's program finds a cluster. It decides nothing: shares go only where rosters say.

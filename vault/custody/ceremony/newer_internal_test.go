@@ -3,7 +3,7 @@ package ceremony
 import (
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 )
 
 func TestFilesOfANewerRelease(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/release"
 )
 
 // Paper is an identity with one share, in words. A share alone would open nothing: its custodian must also sign, and know his cluster.

@@ -11,7 +11,7 @@ import (
 	"filippo.io/age"
 	"pgregory.net/rapid"
 
-	"github.com/conclave-vault/conclave/cluster/seed/property"
+	"github.com/conclave-vault/conclave/internal/seed/property"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 

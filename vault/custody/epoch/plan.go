@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 

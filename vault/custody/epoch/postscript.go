@@ -13,8 +13,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // Release 0.3 refuses a request or plan with an unknown field or a second PEM block, but ignores other text. What was added since

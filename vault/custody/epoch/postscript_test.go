@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 func certificateRequest(t testing.TB, name string) []byte {

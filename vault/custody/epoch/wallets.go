@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 // maxWallets keeps the list short enough for custodians to read.

@@ -3,7 +3,7 @@ package minutes_test
 import (
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 	"github.com/conclave-vault/conclave/vault/custody/minutes"
 )
 

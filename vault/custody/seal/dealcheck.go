@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // dealCheck is where a node combines shares. It keeps the finding of an inconsistent deal in a file, because a node

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 func TestAReceiversWordsAreHidden(t *testing.T) {

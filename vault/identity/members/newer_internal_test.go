@@ -3,7 +3,7 @@ package members
 import (
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 	"github.com/conclave-vault/conclave/vault/control"
 )
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/health/alert"
@@ -22,7 +23,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Config of a Keeper. Every field is needed unless it says otherwise.

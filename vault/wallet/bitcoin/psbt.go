@@ -11,7 +11,7 @@ import (
 
 	"github.com/btcsuite/btcd/wire"
 
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 const (

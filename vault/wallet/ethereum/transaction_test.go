@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/hsm/k256"
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/ethereum"
 )

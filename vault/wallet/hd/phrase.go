@@ -15,7 +15,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-vault/conclave/hsm/k256"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // MaxPhrase bounds a phrase and a passphrase, in bytes. The 24 longest words need 215.

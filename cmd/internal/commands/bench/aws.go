@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/aws"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // xksMetadata is as long as what Amazon sends with each request.

@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // vaultEncrypt is the row of a single small encryption by Vault's API.

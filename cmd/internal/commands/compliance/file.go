@@ -18,7 +18,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/conclave-vault/conclave/fsm/release"
+	"github.com/conclave-vault/conclave/internal/release"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 

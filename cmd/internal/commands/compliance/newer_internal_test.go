@@ -3,7 +3,7 @@ package compliance
 import (
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm/release/releasetest"
+	"github.com/conclave-vault/conclave/internal/release/releasetest"
 )
 
 func TestAReportOfANewerRelease(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // Verdict is what a report says of a control or a check.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/report"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // verified is what a good file proved, and what it did not.

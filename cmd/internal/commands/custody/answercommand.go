@@ -7,8 +7,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // answerCommand needs no cluster: there may be none any more.

@@ -5,8 +5,8 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // answerFile is where a custodian's answer goes.

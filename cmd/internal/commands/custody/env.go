@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 // Env is what the command line gives these commands.

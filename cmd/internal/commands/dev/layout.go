@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
 	"github.com/conclave-vault/conclave/internal/filelock"
 	"github.com/conclave-vault/conclave/internal/suggest"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // layout is where everything of a dev cluster lies.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/internal/system"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-vault/conclave/cluster/space"
 	"github.com/conclave-vault/conclave/cmd/internal/process/bootclock"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
+	"github.com/conclave-vault/conclave/internal/space"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // running asks the node's server over its socket, which needs no credentials.

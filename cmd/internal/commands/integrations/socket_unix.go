@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // listenPrivately creates a socket that only this user can open, and the group if one is named.

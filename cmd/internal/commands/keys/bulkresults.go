@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/filelock"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // journal is an open results file: a job, then one result a line. A key's last line counts.

@@ -20,9 +20,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 // maxKeyring bounds the earlier keyring, in bytes. The certificate of one version has less than 3 KiB.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cluster/seed"
-	"github.com/conclave-vault/conclave/cluster/seed/powercut"
 	"github.com/conclave-vault/conclave/internal/filelock"
+	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/seed/powercut"
 )
 
 func TestAPowerCutKeepsSyncedResults(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	casn1 "golang.org/x/crypto/cryptobyte/asn1"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 // pkcs8Advice is what helps where a private key is not read.

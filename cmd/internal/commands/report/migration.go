@@ -14,12 +14,12 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 // move is the plan for one key.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/config"
 	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
 // LogKeyCommand is `conclave log-key`.

@@ -3,8 +3,8 @@ package wallet
 import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
 )
 
 // withdrawal is an entry of the file for --withdrawals. Its fields are those of vaultpb.Confirmation.

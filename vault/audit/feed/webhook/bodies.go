@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/ocsf"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/conclave-vault/conclave/vault/quote"
+	"github.com/conclave-vault/conclave/internal/quote"
 )
 
 const (

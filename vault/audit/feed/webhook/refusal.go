@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
-	"github.com/conclave-vault/conclave/vault/quote"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/internal/stall"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
-	"github.com/conclave-vault/conclave/vault/files/textfile"
-	"github.com/conclave-vault/conclave/vault/files/wholefile"
 )
 
 const (
