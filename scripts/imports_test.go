@@ -176,7 +176,7 @@ func TestTheCustodiansProtocolLinksNoCommandLine(t *testing.T) {
 // TestKeyUseHasOneImporter is the promise that no key is used past the guard: vault and transport get the port as a value with which only the guard can do anything
 // (guard.KeyUse). The program has the token itself, and hands it on.
 func TestKeyUseHasOneImporter(t *testing.T) {
-	permitted := []string{"vault/guard", "cmd/internal/token", "hsm/soft", "hsm/pkcs11", "hsm/fips", "hsm/hsmtest"}
+	permitted := []string{"vault/guard", "cmd/internal/node/token", "hsm/soft", "hsm/pkcs11", "hsm/fips", "hsm/hsmtest"}
 	for _, p := range packages(t) {
 		pkg := strings.TrimPrefix(p.ImportPath, module)
 		if slices.Contains(p.Imports, module+"hsm/keyuse") && !slices.Contains(permitted, pkg) {

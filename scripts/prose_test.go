@@ -39,7 +39,7 @@ var mayMatchProse = map[string][]string{
 	"gRPC's ErrorInfo calls its code a reason":  {"cluster/server.go saysRemoved"},
 	"it withholds a text that repeats a secret": {"vault/identity/oidc/relay.go answer"},
 	"it only chooses the wording of an error, by a part that no user writes": {
-		"cmd/internal/commands/backups/verify.go verify", "cmd/internal/nodesocket/health.go unable",
+		"cmd/internal/commands/backups/verify.go verify", "cmd/internal/node/nodesocket/health.go unable",
 	},
 }
 

@@ -42,7 +42,7 @@ var mayHoldSecrets = permits{
 	"cmd/internal/custodian":                 "opens a custodian's identity file, signs with it and releases its share",
 	"cmd/internal/commands/custody/paper.go": "shows a paper backup and reads it back",
 	"cmd/internal/recovery":                  "reconstructs the secret to open a backup, a disk or a wallet",
-	"cmd/internal/logkey":                    "opens a node's deposited log key with the backup key",
+	"cmd/internal/node/logkey":               "opens a node's deposited log key with the backup key",
 	"cmd/internal/commands/migrate/ca.go":    "wraps the CA key of release 0.1 under the master",
 	"cmd/internal/commands/bench/measure.go": "makes a random master for a temporary token",
 }
@@ -51,7 +51,7 @@ var implementations = []string{"hsm/soft", "hsm/pkcs11", "hsm/tpm"}
 
 var mayImport = map[string]permits{
 	"hsm/soft": {
-		"cmd/internal/token":                   "opens the token that the configuration names",
+		"cmd/internal/node/token":              "opens the token that the configuration names",
 		"cmd/internal/recovery/wallets.go":     "unwraps wallets' keys for their custodians",
 		"cmd/internal/commands/keys/import.go": "checks a user's key file with the token's own parser, before an import key is spent",
 		"cmd/internal/cli/importkey.go":        "checks a user's key for a device, which cannot, and computes its public key",
@@ -59,12 +59,12 @@ var mayImport = map[string]permits{
 		"vault/vaulttest":                      "gives test clusters their tokens",
 	},
 	"hsm/pkcs11": {
-		"cmd/internal/token":           "opens the device that the configuration names",
+		"cmd/internal/node/token":      "opens the device that the configuration names",
 		"cmd/internal/commands/server": "prints what a probe has found, and explains a refused module",
 	},
 	"hsm/tpm": {
-		"cmd/internal/token": "seals the embedded token's keystore",
-		"hsm/tpm/swtpm":      "starts a simulated TPM for tests",
+		"cmd/internal/node/token": "seals the embedded token's keystore",
+		"hsm/tpm/swtpm":           "starts a simulated TPM for tests",
 	},
 }
 
@@ -121,9 +121,9 @@ var unguarded = map[symbol]exception{
 // selfTests are the exceptions that use only keys of their own making.
 var selfTests = map[symbol]exception{
 	{"hsm/soft", "probe"}:      {"the self-test at start", nil},
-	{"hsm/pkcs11", "Open"}:     {"probes the device", permits{"cmd/internal/token": "opens a node's token"}},
-	{"hsm/pkcs11", "Create"}:   {"probes the device", permits{"cmd/internal/token": "creates a node's token"}},
-	{"hsm/pkcs11", "Rehearse"}: {"tries what a node needs of a device", permits{"cmd/internal/token": "for conclave hsm probe"}},
+	{"hsm/pkcs11", "Open"}:     {"probes the device", permits{"cmd/internal/node/token": "opens a node's token"}},
+	{"hsm/pkcs11", "Create"}:   {"probes the device", permits{"cmd/internal/node/token": "creates a node's token"}},
+	{"hsm/pkcs11", "Rehearse"}: {"tries what a node needs of a device", permits{"cmd/internal/node/token": "for conclave hsm probe"}},
 
 	{"cmd/internal/commands/bench", "measure"}: {"measures a temporary token", permits{"cmd/internal/commands/bench": "the command"}},
 	{"cmd/internal/commands/bench", "cached"}:  {"measures a temporary token's memory", permits{"cmd/internal/commands/bench": "the command"}},

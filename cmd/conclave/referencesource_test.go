@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
 
 // nodes returns every syntax node of some packages, without their tests.
@@ -37,7 +37,7 @@ func oneLine(text string) string { return strings.Join(strings.Fields(text), " "
 
 func settingPage(p *page) {
 	comments := map[string]string{} // by TYPE.FIELD
-	for _, node := range p.nodes("cmd/internal/config") {
+	for _, node := range p.nodes("cmd/internal/node/config") {
 		if spec, ok := node.(*ast.TypeSpec); ok {
 			if s, ok := spec.Type.(*ast.StructType); ok {
 				for _, f := range s.Fields.List {

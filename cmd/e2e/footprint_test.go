@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 )
 
 // footprint holds the amounts of resources that are in use at one moment.

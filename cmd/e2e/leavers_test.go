@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	nodes "github.com/conclave-vault/conclave/cluster"
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/node/token"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/node/logkey"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 	"github.com/conclave-vault/conclave/internal/datakey"
 	feeds "github.com/conclave-vault/conclave/vault/audit/feed"

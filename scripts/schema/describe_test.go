@@ -25,8 +25,8 @@ const module = "github.com/conclave-vault/conclave/"
 // scanned are the packages that make up a node, without its client-facing side. The raft log has its own schema in fsm/testdata.
 var scanned = []string{
 	"./cluster/...", "./vault/...", "./hsm/...",
-	"./cmd/internal/node", "./cmd/internal/datadir", "./cmd/internal/commands/backups", "./cmd/internal/logkey",
-	"./cmd/internal/nodesocket", "./cmd/internal/recovery", "./cmd/internal/autobackup",
+	"./cmd/internal/node", "./cmd/internal/node/datadir", "./cmd/internal/commands/backups", "./cmd/internal/node/logkey",
+	"./cmd/internal/node/nodesocket", "./cmd/internal/recovery", "./cmd/internal/node/autobackup",
 }
 
 var (

@@ -299,7 +299,7 @@ part_portable() {
   export CGO_ENABLED=0
   go build -o /dev/null ./cmd/conclave
   go vet ./hsm/... ./cmd/...
-  gotest -skip '^TestSoak$' ./hsm/... ./cmd/internal/token
+  gotest -skip '^TestSoak$' ./hsm/... ./cmd/internal/node/token
   GOEXPERIMENT=runtimesecret gotest -run 'TestConformance/(use|drain|concurrent_use|decryption|swaps)|TestNothingOfAKeyIsLeft' ./hsm/soft
 }
 

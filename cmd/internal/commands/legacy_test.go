@@ -14,7 +14,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands"
-	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/legacy/legacytest"
 )
 
 // oldCluster runs commands on the files of a cluster that release f15aee9 wrote. In an argument, @ stands for its directory.

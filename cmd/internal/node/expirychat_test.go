@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/fsm"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/feed/files"
 	"github.com/conclave-vault/conclave/vault/audit/feed/ocsf"

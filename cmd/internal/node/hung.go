@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/internal/node/token"
 )
 
 const (

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 )
 

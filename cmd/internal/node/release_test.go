@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster/store"
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/release/releasetest"

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"testing/synctest"
 
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/node/logkey"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/autobackup"
+	"github.com/conclave-vault/conclave/cmd/internal/node/autobackup"
 	"github.com/conclave-vault/conclave/internal/datakey"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/legacy/legacytest"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 

@@ -3,7 +3,7 @@ package recovery
 import (
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )

@@ -3,7 +3,7 @@ package recovery
 import (
 	"time"
 
-	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
+	"github.com/conclave-vault/conclave/cmd/internal/node/savedsettings"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 

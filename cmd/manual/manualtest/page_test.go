@@ -57,7 +57,7 @@ func calls(t *testing.T) (all [][]string) {
 	needs := map[string]int{"Open": 1, "Page": 1, "Says": 2, "Excerpt": 3}
 	var nodes []ast.Node
 	for _, pattern := range []string{
-		"cmd/e2e", "cmd/e2e/*", "cmd/internal/autobackup", "cmd/internal/commands", "cmd/internal/commands/custody", "interop/*",
+		"cmd/e2e", "cmd/e2e/*", "cmd/internal/node/autobackup", "cmd/internal/commands", "cmd/internal/commands/custody", "interop/*",
 	} {
 		names, err := filepath.Glob(filepath.Join("..", "..", "..", pattern, "*_test.go"))
 		if err != nil || len(names) == 0 {

@@ -19,7 +19,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/conclave-vault/conclave/cmd/internal/logkey"
+	"github.com/conclave-vault/conclave/cmd/internal/node/logkey"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"

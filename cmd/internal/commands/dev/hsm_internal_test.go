@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
 
 // TestEquip: one kind for all or one for each, kept over starts, and never changed for a node that has its keys.

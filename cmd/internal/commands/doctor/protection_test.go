@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/token"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/token"
 	"github.com/conclave-vault/conclave/hsm/tpm/swtpm"
 	"github.com/conclave-vault/conclave/internal/testgate"
 )

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
 
 // self runs inside the server. It must not open the token, read the PIN or change the process. It must not call adjtimex either,

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-vault/conclave/cmd/internal/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
 
 // besideToken looks whether a PIN is on the disk that has the embedded token: whoever takes it, or throws it away, gives both. A device's keys are on

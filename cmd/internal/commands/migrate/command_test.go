@@ -18,9 +18,9 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/custody"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/migrate"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
-	"github.com/conclave-vault/conclave/cmd/internal/datadir"
-	"github.com/conclave-vault/conclave/cmd/internal/legacy/legacytest"
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/legacy/legacytest"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/cluster/store"
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/legacy"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/legacy"
 	"github.com/conclave-vault/conclave/fsm"
 )
 

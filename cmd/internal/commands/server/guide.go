@@ -7,10 +7,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/guide"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
-	"github.com/conclave-vault/conclave/cmd/internal/savedsettings"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/savedsettings"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery/guide"
 )
 
 // guideHelp is the paragraph on --guide in the help of recover and restore.

@@ -4,8 +4,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/cmd/internal/config"
-	"github.com/conclave-vault/conclave/cmd/internal/nodesocket"
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/nodesocket"
 )
 
 // HealthCommand is `conclave health`.

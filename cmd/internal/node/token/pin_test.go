@@ -1,0 +1,221 @@
+package token_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
+	"github.com/conclave-vault/conclave/cmd/internal/node/token"
+	"github.com/conclave-vault/conclave/cmd/internal/strength"
+	"github.com/conclave-vault/conclave/hsm"
+)
+
+const oldPIN, newPIN = "a pin of some length", "another one of some length"
+
+// made has a token, and its PIN file beside the data folder.
+func made(t *testing.T) config.Config {
+	t.Helper()
+	cfg := configuration(t)
+	tok, err := token.OpenOrCreate(cfg, quiet)
+	if err == nil {
+		err = tok.Close()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func change(t *testing.T, cfg config.Config, running token.PINChanger, pin string) error {
+	t.Helper()
+	return token.ChangePIN(t.Context(), cfg, running, func() ([]byte, error) { return []byte(pin), nil }, false, quiet)
+}
+
+// holds checks which PIN the configuration leads to, that it opens the token, and that nothing else is left.
+func holds(t *testing.T, cfg config.Config, pin string) {
+	t.Helper()
+	tok, err := token.Open(cfg, quiet)
+	if err != nil {
+		t.Errorf("the next start: %v", err)
+		return
+	}
+	if err := tok.Close(); err != nil {
+		t.Error(err)
+	}
+	if text, err := os.ReadFile(cfg.HSM.PIN.File); err != nil || string(text) != pin+"\n" {
+		t.Errorf("the file holds %q, %v; want %q", text, err, pin)
+	}
+	if _, err := os.Lstat(token.Next(cfg.HSM.PIN.File)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the new PIN is still beside the file: %v", err)
+	}
+}
+
+func TestChangePIN(t *testing.T) {
+	if err := change(t, configuration(t), nil, newPIN); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "no token yet") {
+		t.Errorf("without a token: %v", err)
+	}
+	cfg := made(t)
+	if err := change(t, cfg, nil, "Password2024!"); !errors.Is(err, strength.ErrWeak) {
+		t.Errorf("a common PIN: %v", err)
+	}
+	holds(t, cfg, oldPIN)
+	for range 2 { // the second time it has it already
+		if err := change(t, cfg, nil, newPIN); err != nil {
+			t.Fatal(err)
+		}
+		holds(t, cfg, newPIN)
+	}
+}
+
+// errKilled is what a program that is killed tells nobody.
+var errKilled = errors.New("killed")
+
+// dying is the token of a running node that is killed, with the program that changes the PIN, before or after it has taken a new one; or refuses it.
+type dying struct {
+	token.Token
+	next    string // the file in which the new PIN must be by then
+	taken   bool
+	refuses error
+}
+
+func (d dying) ChangePIN(ctx context.Context, old, next []byte) error {
+	if string(old) == string(next) {
+		return d.Token.ChangePIN(ctx, old, next)
+	}
+	if text, err := os.ReadFile(d.next); err != nil || string(text) != string(next)+"\n" {
+		return errors.New("the new PIN is on no disk when the token takes it")
+	}
+	if d.refuses != nil {
+		return d.refuses
+	}
+	if d.taken {
+		if err := d.Token.ChangePIN(ctx, old, next); err != nil {
+			return err
+		}
+	}
+	return errKilled
+}
+
+// interrupted changes the PIN by a running node that dies, and gives the error.
+func interrupted(t *testing.T, cfg config.Config, d dying) error {
+	t.Helper()
+	tok, err := token.Open(cfg, quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tok.Close()
+	d.Token, d.next = tok, token.Next(cfg.HSM.PIN.File)
+	return change(t, cfg, d, newPIN)
+}
+
+// TestAnInterruptedChange: wherever it ended, the next start opens the token, and so does the next change; who only looks does not guess.
+func TestAnInterruptedChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		taken bool
+		pin   string
+	}{"before the token took it": {false, oldPIN}, "after the token took it": {true, newPIN}} {
+		t.Run(name, func(t *testing.T) {
+			cfg := made(t)
+			interrupt := func() {
+				t.Helper()
+				if err := interrupted(t, cfg, dying{taken: c.taken}); !errors.Is(err, errKilled) || !strings.Contains(err.Error(), "determine which") {
+					t.Fatalf("interrupted: %v", err)
+				}
+			}
+			interrupt()
+			if _, err := token.Look(cfg, false); !errors.Is(err, token.ErrInterrupted) {
+				t.Errorf("looking: %v", err)
+			}
+			holds(t, cfg, c.pin)
+			if err := change(t, cfg, nil, oldPIN); err != nil {
+				t.Fatal(err)
+			}
+			interrupt()
+			if err := change(t, cfg, nil, newPIN); err != nil {
+				t.Errorf("the same again: %v", err)
+			}
+			holds(t, cfg, newPIN)
+		})
+	}
+}
+
+// TestARefusedPIN leaves nothing behind.
+func TestARefusedPIN(t *testing.T) {
+	cfg := made(t)
+	if err := interrupted(t, cfg, dying{refuses: hsm.ErrInput}); !errors.Is(err, hsm.ErrInput) {
+		t.Errorf("refused: %v", err)
+	}
+	holds(t, cfg, oldPIN)
+}
+
+// TestTokenOnly leaves the file alone, which a secrets mount provides.
+func TestTokenOnly(t *testing.T) {
+	cfg := made(t)
+	choose := func() ([]byte, error) { return []byte(newPIN), nil }
+	if err := token.ChangePIN(t.Context(), cfg, nil, choose, true, quiet); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := token.Open(cfg, quiet); !errors.Is(err, hsm.ErrPIN) {
+		t.Errorf("with the file from before: %v", err)
+	}
+	if err := os.WriteFile(cfg.HSM.PIN.File, []byte(newPIN+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	holds(t, cfg, newPIN)
+}
+
+// TestMakePIN: a random one, where there is neither a PIN nor a token that had one.
+func TestMakePIN(t *testing.T) {
+	cfg := configuration(t)
+	makes := func(want bool) {
+		t.Helper()
+		if got, err := token.MakePIN(cfg); got != want || err != nil {
+			t.Errorf("made: %v, %v; want %v", got, err, want)
+		}
+	}
+	makes(false)
+	if err := os.Remove(cfg.HSM.PIN.File); err != nil {
+		t.Fatal(err)
+	}
+	makes(true)
+	info, err := os.Stat(cfg.HSM.PIN.File)
+	if err != nil || info.Mode() != 0o600 {
+		t.Errorf("%v, %v", info, err)
+	}
+	pin, err := cfg.HSM.PIN.Read()
+	if err != nil || len(pin)*5 < 256 {
+		t.Errorf("%d letters, %v", len(pin), err)
+	}
+	tok, err := token.OpenOrCreate(cfg, quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(tok.Close(), os.Remove(cfg.HSM.PIN.File)); err != nil {
+		t.Fatal(err)
+	}
+	makes(false) // it would open nothing
+	cfg.HSM.PIN.File = filepath.Join(t.TempDir(), "none", "pin")
+	cfg.DataDir = t.TempDir()
+	if made, err := token.MakePIN(cfg); made || !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "create its directory") {
+		t.Errorf("without a folder: %v, %v", made, err)
+	}
+}
+
+// TestACommonPINMakesNoToken, and opens one that has it.
+func TestACommonPINMakesNoToken(t *testing.T) {
+	cfg := configuration(t)
+	if err := os.WriteFile(cfg.HSM.PIN.File, []byte("123456789012\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := token.OpenOrCreate(cfg, quiet); !errors.Is(err, strength.ErrWeak) || !strings.Contains(err.Error(), "with a random PIN") {
+		t.Errorf("a common PIN: %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, token.SoftFile)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a token was made: %v", err)
+	}
+}
