@@ -55,13 +55,11 @@ var layers = map[string][]string{
 	"scripts":   {"hsm"}, // the OpenAPI document lists its algorithms
 }
 
-// leaves may be imported from any layer, and import only each other.
+// leaves may be imported from any layer, and import only each other. Two are outside internal, for the reasons beside them.
 var leaves = []string{
-	"internal/datakey", "cluster/lease", "internal/lobby", "internal/refusal", "internal/rejoin", "internal/space",
-	"internal/release", "fsm/warrant", "internal/filelock", "internal/keydates", "internal/quote", "internal/textfile",
-	"internal/descriptors",
-	"internal/wholefile", "internal/system", "internal/suggest", "internal/vaulttext", "internal/base64bits", "internal/hmackey",
-	"internal/progress", "internal/stall", "internal/pgpcert", "internal/lazyregexp",
+	"internal",
+	"fsm/warrant",   // its import path is public
+	"cluster/lease", // the guard checks a lease at each use, and cluster/DESIGN.md has its safety argument
 }
 
 // within reports whether pkg is one of the folders, or below one.
@@ -84,11 +82,9 @@ var formats = []string{
 func brokenRule(pkg, to string) string {
 	layer, _, _ := strings.Cut(pkg, "/")
 	switch {
-	case within(pkg, "fsm", "hsm", "cluster", "internal") && within(to, "vault"):
-		return "nothing at the bottom imports from vault, not even a leaf"
-	case slices.Contains(leaves, to):
+	case within(to, leaves...):
 		return ""
-	case slices.Contains(leaves, pkg):
+	case within(pkg, leaves...):
 		return "a leaf imports only leaves"
 	case !within(to, layer) && !within(to, layers[layer]...):
 		return "imports run cmd → transport → vault → {fsm, hsm}, and transport → cluster"
@@ -124,7 +120,7 @@ func TestEachImportRuleRefusesSomething(t *testing.T) {
 		{"internal/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
 		{"transport/pipeline", "transport/api"}, {"transport/pipeline", "transport/kmip"}, {"transport/kmip", "vault/guard"},
 		{"transport/client", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
-		{"cluster/store", "internal/quote"}, {"internal/system", "internal/wholefile"},
+		{"cluster/store", "vault/policy"}, {"cluster/lease", "cluster"},
 	} {
 		if brokenRule(edge[0], edge[1]) == "" {
 			t.Errorf("%s may import %s", edge[0], edge[1])
@@ -147,7 +143,7 @@ func TestTheSDKLinksNoTelemetry(t *testing.T) {
 
 // TestANodeLinksNoCommandLine: these packages return results, and the commands print them.
 func TestANodeLinksNoCommandLine(t *testing.T) {
-	for _, name := range []string{"node", "datadir", "recovery", "reconcile"} {
+	for _, name := range []string{"node", "node/datadir", "recovery", "reconcile"} {
 		out, err := exec.Command("go", "list", "-deps", module+"cmd/internal/"+name).Output()
 		if err != nil {
 			t.Fatalf("go list: %v", err)

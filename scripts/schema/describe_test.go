@@ -25,6 +25,7 @@ const module = "github.com/conclave-vault/conclave/"
 // scanned are the packages that make up a node, without its client-facing side. The raft log has its own schema in fsm/testdata.
 var scanned = []string{
 	"./cluster/...", "./vault/...", "./hsm/...",
+	"./internal/space", "./internal/datakey", "./internal/rejoin", "./internal/refusal", "./internal/wholefile",
 	"./cmd/internal/node", "./cmd/internal/node/datadir", "./cmd/internal/commands/backups", "./cmd/internal/node/logkey",
 	"./cmd/internal/node/nodesocket", "./cmd/internal/recovery", "./cmd/internal/node/autobackup",
 }
@@ -116,7 +117,12 @@ func list(t *testing.T) map[string]listed {
 	return all
 }
 
-func short(pkg *types.Package) string { return strings.TrimPrefix(pkg.Path(), module) }
+// recordedPaths gives a package the path under which releases recorded it. A package's path is not part of any encoding.
+var recordedPaths = strings.NewReplacer("cmd/internal/node/", "cmd/internal/", "internal/space", "cluster/space")
+
+func short(pkg *types.Package) string {
+	return recordedPaths.Replace(strings.TrimPrefix(pkg.Path(), module))
+}
 
 func (s schema) add(owner, text string) { s.lines[owner+": "+text] = true }
 

@@ -113,7 +113,7 @@ part solana "solana-go builds and verifies what Solana wallets sign, and reads t
 # with_long_forms prints the packages whose tests do more without -short. Property tests do, because rapid makes five times the checks.
 with_long_forms() {
   grep -rlE 'testing\.Short\(\)|^\[short\]|"pgregory\.net/rapid"' --include='*_test.go' --include='*.txtar' \
-    cluster cmd fsm hsm scripts transport vault |
+    cluster cmd fsm hsm internal scripts transport vault |
     sed -E 's|(/testdata/.*)?(/[^/]*)?$||; s|^|./|' | grep -xFf - <(packages)
 }
 
@@ -121,8 +121,8 @@ with_long_forms() {
 # The packages at the bottom change less often than the others, so they have parts of their own.
 unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
 
-part slow "the tests of cmd, transport, vault and scripts, without -short" seeded=yes
-part_slow() { unshortened 'cmd|scripts|transport|vault'; }
+part slow "the tests of cmd, transport, vault, internal and scripts, without -short" seeded=yes
+part_slow() { unshortened 'cmd|internal|scripts|transport|vault'; }
 
 part slow-cluster "the tests of cluster, without -short" seeded=yes
 part_slow-cluster() { unshortened cluster; }
@@ -132,7 +132,7 @@ part_slow-hsm() { unshortened hsm; }
 
 part slow-fsm "the tests of fsm, without -short; they cover at least 95 % of it" seeded=yes
 part_slow-fsm() {
-  gotest ./internal/release/... ./fsm/warrant
+  gotest ./fsm/warrant
   gotest -cover ./fsm | awk '
     { print }
     { for (i = 1; i <= NF; i++) if ($i == "coverage:" && $(i + 1) + 0 < 95) bad = 1 }
@@ -321,7 +321,7 @@ part_systems() {
 part soaks "tokens with thousands of open keys leak nothing"
 part_soaks() { gotest -run '^TestSoak$' ./hsm/soft ./hsm/pkcs11; }
 
-part fuzz-core "each fuzz target of cluster, fsm and hsm" fuzz='cluster fsm hsm'
+part fuzz-core "each fuzz target of cluster, fsm, hsm and internal" fuzz='cluster fsm hsm internal'
 part fuzz-vault "each fuzz target of vault" fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
 part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
