@@ -5,9 +5,6 @@ import (
 	"slices"
 )
 
-// admissionLevel is the feature level from which a hardware-only class can take an imported key.
-const admissionLevel = 3
-
 // admitImported asks for a threshold of custodians before imported material enters a hardware-only class. Users of such a class rely on
 // nobody having a copy. No device can attest that, so the custodians vouch for it. No rule of the class or the cluster replaces them.
 func (c Class) admitImported(x *execution) error {

@@ -6,10 +6,6 @@ import (
 	"slices"
 )
 
-// steadyBasisLevel is the feature level from which the basis of a request ignores whether an empty list is nil, and lockdowns that do
-// not concern the command. Below it, a lockdown of any key makes requests outdated.
-const steadyBasisLevel = 3
-
 // premises are what approvers take for granted: the rules, the key with its class and its lockdowns, and what else the command says.
 // They are values of all types, and lists of premises. Only their hash is kept.
 type premises = []any

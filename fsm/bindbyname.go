@@ -8,9 +8,6 @@ import (
 // A provider binds by name if its subject claim is its identity claim: an account that is recreated under a name gets that name's
 // rights. This is the only change of the subject claim that is allowed, because no other one says which identity a new subject is.
 
-// bindByNameLevel is the feature level from which an existing provider can change to binding by name.
-const bindByNameLevel = 3
-
 // CanBindByName reports whether next changes this provider to binding by name. Its users must keep their names, and those must not be
 // email addresses, which are given to other people. The receiver may be nil.
 func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {

@@ -18,7 +18,6 @@ func (c Cloud) Title() string {
 }
 
 const (
-	copiesLevel = 3
 	// MaxCopies bounds the record of a key. Beyond it the oldest copy is left to the lifecycle log.
 	MaxCopies = 256
 	// maxCloudID is in bytes. The clouds' longest identifiers have about 250.

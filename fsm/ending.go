@@ -10,9 +10,6 @@ import (
 // periodEnded is the reason of a version that a date has deactivated. A user can give the same reason.
 const periodEnded = "end of the period"
 
-// deactivationMarkLevel introduced KeyVersion.DeactivatedByCommand.
-const deactivationMarkLevel = 4
-
 // DeactivatedByDate reports whether a date, and not a command, ended a deactivated version.
 func (v KeyVersion) DeactivatedByDate() bool {
 	return !v.DeactivatedByCommand && v.Reason == periodEnded

@@ -5,10 +5,6 @@ import (
 	"strings"
 )
 
-// FinishedLevel is the feature level from which a version can be finished. See "Dependants, sign-offs and the schedule" in
-// DESIGN.md.
-const FinishedLevel = 5
-
 // Statement is what says that no data needs a version. The API shows the values.
 type Statement string
 

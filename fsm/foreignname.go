@@ -64,7 +64,7 @@ func (f Foreign) validLoginName(name string) error {
 
 // admitsIssuedNames refuses at feature level 1, with the code that a release of that level gives for a name that is not plain.
 func (s *State) admitsIssuedNames(what string) error {
-	if r := s.Requires(2, what+" is long or has characters other than letters, digits and ._-@:+/|, which"); r.Code != CodeOK {
+	if r := s.Requires(ForeignNamesLevel, what+" is long or has characters other than letters, digits and ._-@:+/|, which"); r.Code != CodeOK {
 		return invalid("%s", r.Message)
 	}
 	return nil

@@ -42,9 +42,6 @@ const (
 	maxTerm      = 320 // bytes of one
 )
 
-// importedCALevel is the feature level from which the key of a CA can be imported.
-const importedCALevel = 2
-
 // check refuses a key that could not do what it is made for, or that somebody could copy. The exception is an existing CA, whose
 // version is marked as imported.
 func (kind Issues) check(c CreateKey, from origin, level uint32) error {

@@ -6,10 +6,6 @@ import (
 	"slices"
 )
 
-// GenerationsLevel is the feature level from which a revoked CA stays stopped, a version that is certified by hand can publish
-// before it issues, and replicas refuse a renewal under another root.
-const GenerationsLevel = 6
-
 const actionStopIssuing Action = "key.stop-issuing"
 
 // StopIssuing bars the certificates that a CA has, because the one under which it issued is revoked. The mark is on the

@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// KeptLevel is the feature level from which evidence outranks a statement. See "Kept versions" in DESIGN.md.
-const KeptLevel = 6
-
 // KeepCause is why a version is kept. The values are stored, and appear in events and in the API.
 type KeepCause string
 

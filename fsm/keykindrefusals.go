@@ -2,9 +2,6 @@ package fsm
 
 import "cmp"
 
-// strictKindLevel is the feature level from which every use that a kind's row does not list is refused.
-const strictKindLevel = 3
-
 // ifNotOfKind words the refusal of a use that the key's kind does not list. The texts and their order are those of levels 1 and 2,
 // which left the remaining cases to the algorithm and to later rules.
 func (a attempt) ifNotOfKind(p Permission) Permission {

@@ -8,9 +8,6 @@ const (
 	LongLease  = 10 * time.Second
 )
 
-// leaseLevel is the feature level from which the state holds the length of serving leases.
-const leaseLevel = 3
-
 // LeaseLength is the length of serving leases, on which all leaders must agree. The zero value is ShortLease, with no longer lease
 // outstanding. cluster/DESIGN.md has the safety argument.
 type LeaseLength struct {

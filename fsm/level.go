@@ -6,15 +6,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/release"
 )
 
-// FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by
-// node at the level that its log says, and is then raised by an entry. A level that a release has is frozen, even if it is
-// this one: cmd/e2e/releases lists them, and its README says how to open the next.
-// See levelneeds.go for how a command, a field or a rule is put behind a level.
-const (
-	FeatureLevel = 6
-	oldestLevel  = 1
-)
-
 // FeatureLevel is the one in force: what is proposed, written and computed is of this level.
 func (s *State) FeatureLevel() uint32 { return s.cluster.FeatureLevel }
 

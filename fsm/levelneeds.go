@@ -13,7 +13,7 @@ import (
 //
 //	a command or an action   the trait Level3 in its row of the table of actions
 //	a stored field           the tag level:"3" beside its number; what the field contains needs no tags
-//	a rule                   asks State.FeatureLevel, and keeps the old behaviour below its level
+//	a rule                   a constant in levellist.go; it keeps the old behaviour while State.FeatureLevel is lower
 //
 // A field that is not set is not encoded, so a command or a state without such fields has the bytes that an older release expects.
 

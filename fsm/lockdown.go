@@ -247,9 +247,6 @@ func (x *execution) keepLockdowns(was, is *Key) error {
 	return nil
 }
 
-// namedLockdownLevel is the feature level from which a request and an event name the lockdowns that a key leaves.
-const namedLockdownLevel = 3
-
 // lockdownsLeft lists their selectors. It is empty if there are none, and below namedLockdownLevel.
 func (x *execution) lockdownsLeft(was, is *Key) string {
 	const shown = 3

@@ -53,7 +53,6 @@ const (
 	RemindAfter = time.Hour
 
 	maxMisuseText = 300
-	misuseLevel   = 3
 )
 
 // Misuse records one identity's attempts of one kind on one key. It causes no event: the identity may be able to read the lifecycle log.

@@ -11,9 +11,6 @@ import (
 // A database that finds two objects under its key's name may use neither. Only objects that Locate returns hold a name, so
 // every command by which an object gains a name, or returns to Locate, asks keepNamesUnique.
 
-// objectRepairLevel is the feature level from which officers rename objects, and a cancelled destruction makes one active again.
-const objectRepairLevel = 3
-
 // MaxObjectFolders bounds the folders that demand unique names.
 const MaxObjectFolders = 10_000
 

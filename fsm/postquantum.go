@@ -8,9 +8,6 @@ import (
 // A master key is post-quantum if no discrete logarithm reveals it: its commitments are hashes, and its shares and backups are under
 // hybrid encryption. vault/custody/ceremony has the cryptography. This file has the rules that every replica enforces.
 
-// PostQuantumLevel is the feature level from which nodes and custodians publish post-quantum keys.
-const PostQuantumLevel = 3
-
 // Sizes in bytes.
 const (
 	mlkemKeySize = 1184 // an ML-KEM-768 encapsulation key

@@ -11,9 +11,6 @@ import (
 // while a rule lacks its quorum, custodians can reappoint its expired approvers. Each new certificate has the origin of the expired
 // one, as a renewal does, so no group and no rule changes.
 
-// reappointmentLevel is the feature level from which custodians can reappoint approvers.
-const reappointmentLevel = 5
-
 // MaxReappointed bounds the approvers of one ceremony. It is enough for the largest quorum.
 const MaxReappointed = maxQuorum
 

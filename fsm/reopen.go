@@ -2,9 +2,6 @@ package fsm
 
 import "strings"
 
-// agreementLevel is the feature level from which a key agreement counts as processing, because the recipient needs it to open data.
-const agreementLevel = 6
-
 // Originates reports whether an action needs an active version, so that a deactivation ends it.
 func (s *State) Originates(op Action) bool {
 	return op.Deed().Protects() && (op != OpDerive || s.FeatureLevel() < agreementLevel)

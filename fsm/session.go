@@ -141,9 +141,6 @@ type Session struct {
 	GroupsUnknown bool `cbor:"6,keyasint,omitempty" level:"2"`
 }
 
-// ScopedDenyLevel is the feature level from which a deny rule for a group no longer refuses logins with GroupsUnknown.
-const ScopedDenyLevel = 5
-
 // UnknownGroups says why a login with GroupsUnknown is refused below ScopedDenyLevel.
 func (a *ForeignAuthority) UnknownGroups() string {
 	return fmt.Sprintf("the provider's token did not list your groups in the claim %s, and a deny names a group of %s: "+

@@ -8,9 +8,6 @@ import (
 // A cluster that has lost its latest entries does not know how much of a usage limit was spent in them. It presumes that all of it was,
 // until the limit's period ends or an administrator releases the limit.
 
-// presumedLevel is the feature level from which a record keeps what is presumed apart from what is known.
-const presumedLevel = 3
-
 // presume adds the rest of a limit to what is spent, if its window began before the loss.
 func (l Ledger) presume(k *Key, u *Use, limit UseLimit, window Time, spent, presumed *Amount) {
 	if lost := l.state.cluster.Unaccounted; k.CreatedAt.Before(lost) && window.Before(lost) && u.Released.Before(lost) {

@@ -246,7 +246,7 @@ func (l Ledger) allowances(k *Key, u *Use, v Version) []allowance {
 // put stores the record of a key, and remembers the key if its primary version is worn.
 func (u Use) put(s *State, of KeyID) {
 	u.Key = of
-	if s.FeatureLevel() >= 2 && len(u.Limited.Blocks) == 0 {
+	if s.FeatureLevel() >= emptyBlocksLevel && len(u.Limited.Blocks) == 0 {
 		u.Limited.Blocks = nil // a snapshot does not always tell an empty list from none, and the digest would
 	}
 	if s.FeatureLevel() < presumedLevel {

@@ -5,8 +5,6 @@ import "slices"
 const (
 	// minDestination is the length of the shortest address of BIP-350, which has a witness program of two bytes.
 	minDestination = 14
-	// shortDestinationLevel is the feature level from which a destination can be as short as a symbol.
-	shortDestinationLevel = 3
 )
 
 // isDestination accepts what could be an address that is paid, and cannot be taken for a group.

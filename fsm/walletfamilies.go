@@ -41,9 +41,6 @@ var families = []family{
 	},
 }
 
-// walletLevel is the feature level that introduced wallets.
-const walletLevel = 2
-
 // family is a row of families.
 type family struct {
 	name       Family

@@ -3,8 +3,6 @@ package fsm
 import "time"
 
 const (
-	// validityLevel is the feature level from which the cluster records a transaction's Validity.
-	validityLevel = 4
 	// maxValidity bounds how long an expiration keeps a withdrawal id in memory, because the client chooses the expiration.
 	maxValidity = 30 * day
 )

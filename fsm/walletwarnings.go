@@ -6,7 +6,6 @@ import (
 )
 
 const (
-	warningsLevel = 4
 	// These bound what a request keeps beside its command.
 	maxWarnings, maxWarningBytes = 8, 512
 )

@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// WayOutLevel is the feature level from which Apply keeps the invariants in vault/wallet/DESIGN.md. Below it, see Wallets.Vet.
-const WayOutLevel = 3
-
 // wayOut reports whether the transaction takes back what the wallet has signed: it cancels a transaction inside the window, or only
 // revokes allowances. It moves nothing but its fee.
 func (d *decision) wayOut() bool {

@@ -47,14 +47,11 @@ type exportQuery struct {
 	Address string `cbor:"address,omitempty"`
 	CallID  string `cbor:"call_id,omitempty"`
 
-	// These are empty below cloudLevel, because an older node would ignore them.
+	// These are empty below fsm.CloudExportLevel, because an older node would ignore them.
 	Form        hsm.Form  `cbor:"form,omitempty"` // empty: implied by the recipient's key
 	Cloud       fsm.Cloud `cbor:"cloud,omitempty"`
 	Destination string    `cbor:"destination,omitempty"`
 }
-
-// cloudLevel is the feature level at which every node knows the clouds' forms.
-const cloudLevel = 3
 
 // Export hands a version's material out, wrapped to the recipient's key: by this node's token, or, if that cannot, by that of the first other node that can. It
 // is in the lifecycle log before it is released; the same request id stands for the same export. The caller is an administrator.
@@ -69,7 +66,7 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	q := exportQuery{Caller: c, RequestID: id, Name: e.Name, Version: e.Version, Recipient: e.Recipient.PublicKey()}
 	if form := e.Recipient.Form(); form != "" && !form.Implied() || e.Cloud != "" || e.Destination != "" {
 		q.Form, q.Cloud, q.Destination = form, e.Cloud, e.Destination
-		err := ks.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(cloudLevel, "an export for a cloud") })
+		err := ks.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.CloudExportLevel, "an export for a cloud") })
 		if err != nil {
 			return Exported{}, err
 		}

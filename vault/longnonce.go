@@ -20,7 +20,7 @@ func (cr *Crypto) longNonce(ctx context.Context, in Plaintext) (bool, error) {
 			"use Conclave's format (in Vault's API, pass a context), or encrypt on another node", hsm.ErrUnsupported, cr.node)
 	}
 	what := "encrypting on node " + string(cr.node) + ", whose HSM generates 16-byte IVs,"
-	return true, cr.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(2, what) })
+	return true, cr.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.LongNonceLevel, what) })
 }
 
 // decrypt opens the bytes that follow the header.

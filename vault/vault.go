@@ -200,7 +200,7 @@ func New(cfg Config) (*Vault, error) {
 	v.budgets.guard, v.Crypto.guard = g, g
 	v.graces = &graces{plane: v.Control, guard: g, place: cfg.Place}
 	cfg.Replica.OnPublish(g.Unfence)
-	counts := func(s *fsm.State) { cfg.Usage.AllowCounts(s.FeatureLevel() >= 2) }
+	counts := func(s *fsm.State) { cfg.Usage.AllowCounts(s.FeatureLevel() >= fsm.UsageCountsLevel) }
 	counts(cfg.Replica.State())
 	cfg.Replica.OnPublish(counts)
 	v.eraser = &eraser{plane: v.Control, guard: g, erase: cfg.Erase, erased: cfg.Erased, wake: make(chan struct{}, 1)}

@@ -234,7 +234,7 @@ func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.Req
 	}
 	if i.Record.Issues == fsm.IssuesX509 && newerNames(t) {
 		const what = "a template with a repeated or uncommon subject attribute, or a pattern for upn:, subject:, dn:, rid: or other:,"
-		if err := k.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(2, what) }); err != nil {
+		if err := k.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.TemplateNamesLevel, what) }); err != nil {
 			return Issuer{}, err
 		}
 	}

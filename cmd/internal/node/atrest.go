@@ -29,7 +29,7 @@ func (n *node) followLogKey(s *fsm.State) error {
 }
 
 func (n *node) addSeed(s *fsm.State) error {
-	if s.FeatureLevel() < datadir.SeedLevel || len(n.written.Load().Seed.Check) > 0 {
+	if s.FeatureLevel() < fsm.SeedLevel || len(n.written.Load().Seed.Check) > 0 {
 		return nil
 	}
 	seed, err := datadir.AddSeed(n.token)

@@ -5,11 +5,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
+	"github.com/conclave-vault/conclave/fsm"
 )
-
-// hybridLevel is the feature level from which connections between nodes need a hybrid key exchange. Every node that understands this
-// level offers one, so no connection between members is classical when the level is raised.
-const hybridLevel = 3
 
 // enableHybridTLS runs at every feature level: a node that joins, or that lags behind, does not know the level that its peers enforce.
 func (n *node) enableHybridTLS(context.Context) error {
@@ -23,5 +20,5 @@ func (n *node) enableHybridTLS(context.Context) error {
 // connections. The level that the data directory has recorded covers that time.
 func (n *node) hybridOnly() func() bool {
 	recorded := datadir.RecordedLevel(n.cfg.DataDir)
-	return func() bool { return max(recorded, n.replica.State().FeatureLevel()) >= hybridLevel }
+	return func() bool { return max(recorded, n.replica.State().FeatureLevel()) >= fsm.HybridLevel }
 }

@@ -25,13 +25,13 @@ func (w *world) handshake(id fsm.NodeID, groups ...tls.CurveID) error {
 
 func TestLevel3RequiresAHybridKeyExchangeAlsoAfterARestart(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.level = hybridLevel - 1
+		w.level = fsm.HybridLevel - 1
 		p := w.form(3)
 		w.must(w.handshake("n1", tls.X25519))
-		_, _, err := p.vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), hybridLevel)
+		_, _, err := p.vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), fsm.HybridLevel)
 		w.must(err)
 		for _, id := range w.ids() {
-			w.within(time.Minute, "the level is recorded", func() bool { return datadir.RecordedLevel(w.config(id).DataDir) == hybridLevel })
+			w.within(time.Minute, "the level is recorded", func() bool { return datadir.RecordedLevel(w.config(id).DataDir) == fsm.HybridLevel })
 			if w.handshake(id, tls.X25519) == nil {
 				t.Errorf("%s accepts X25519", id)
 			}
@@ -45,7 +45,7 @@ func TestLevel3RequiresAHybridKeyExchangeAlsoAfterARestart(t *testing.T) {
 				t.Error("a hybrid is not required when the port opens")
 			}
 		}
-		if level := w.start("n2").replica.State().FeatureLevel(); level >= hybridLevel {
+		if level := w.start("n2").replica.State().FeatureLevel(); level >= fsm.HybridLevel {
 			t.Fatalf("the state is already at level %d, so the test shows nothing", level)
 		}
 		if w.handshake("n2", tls.X25519) == nil {

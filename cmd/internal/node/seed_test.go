@@ -23,10 +23,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
-// raiseToSeeds takes a cluster from the level before to datadir.SeedLevel.
+// raiseToSeeds takes a cluster from the level before to fsm.SeedLevel.
 func (w *world) raiseToSeeds() {
 	w.t.Helper()
-	_, _, err := w.leader().vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), datadir.SeedLevel)
+	_, _, err := w.leader().vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), fsm.SeedLevel)
 	w.must(err)
 	for _, p := range w.live() {
 		w.within(time.Minute, "the seed is recorded", func() bool { return len(p.written.Load().Seed.Check) > 0 })
@@ -36,7 +36,7 @@ func (w *world) raiseToSeeds() {
 func TestATokenWithoutTheSeedChangesNothing(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(w *world) {
-		w.files, w.level = true, datadir.SeedLevel-1
+		w.files, w.level = true, fsm.SeedLevel-1
 		w.form(2)
 		for _, p := range w.live() {
 			if _, err := p.token.SeedIsOriginal(); !errors.Is(err, hsm.ErrNoSeed) {
@@ -97,7 +97,7 @@ func readable(dir string, key *datakey.Key) (events, uses int, err error) {
 func TestAPostQuantumMasterExtendsTheLogKey(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(w *world) {
-		w.level = datadir.SeedLevel - 1
+		w.level = fsm.SeedLevel - 1
 		first := w.unsealed(1)
 		w.create(first, "pay", hsm.Ed25519)
 		use := func() {

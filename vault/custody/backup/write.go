@@ -76,7 +76,7 @@ func WriteRestrictions(w io.Writer, s Source, since uint64) (Manifest, error) {
 	if size := s.State.Tree().Size; since == 0 || since > size {
 		return Manifest{}, fmt.Errorf("%w: it has %d events, and the backup had %d", ErrLog, size, since)
 	}
-	follows := Manifest{Since: since, Changes: s.State.FeatureLevel() >= namesKeysLevel}
+	follows := Manifest{Since: since, Changes: s.State.FeatureLevel() >= fsm.BackupChangesLevel}
 	err := s.eachEvent(since, func(e fsm.Event, _ []byte) error {
 		if e.BringsMaterial() {
 			follows.Material = e.Leaf + 1
@@ -185,13 +185,9 @@ func (s Source) writeLogAfter(w io.Writer, tree fsm.Frontier) error {
 	return nil
 }
 
-// namesKeysLevel is the feature level from which a file of restrictions also has the events of other changes, so that a restore
-// can name those that it lacks. Earlier releases expect a command in every event, and refuse a file of this level.
-const namesKeysLevel = 3
-
 func (s Source) writeRestrictions(w io.Writer, since uint64) error {
 	return s.eachEvent(since, func(e fsm.Event, encoded []byte) error {
-		if len(e.Command) > 0 || e.MattersToRestore() && s.State.FeatureLevel() >= namesKeysLevel {
+		if len(e.Command) > 0 || e.MattersToRestore() && s.State.FeatureLevel() >= fsm.BackupChangesLevel {
 			return writeEvent(w, encoded)
 		}
 		return nil

@@ -68,7 +68,7 @@ func (k *Keeper) CollectCards(ctx context.Context, c policy.Principal, tickets [
 	if err := checkTickets(tickets); err != nil {
 		return nil, 0, err
 	}
-	if s.FeatureLevel() < 2 { // older nodes do not know the call
+	if s.FeatureLevel() < fsm.CardsLevel { // older nodes do not know the call
 		return nil, 0, fmt.Errorf("%w: collecting cards needs feature level 2; see: conclave help manual-setup", control.ErrInvalid)
 	}
 	answers := control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) []ceremony.Offer {

@@ -82,7 +82,7 @@ func deniedIdentity(s *fsm.State, order fsm.DenyForeign) string {
 
 // missedSpellings names the people whose sessions a denial leaves open at feature level 1, where it matches one spelling.
 func missedSpellings(s *fsm.State, order fsm.DenyForeign) error {
-	if s.FeatureLevel() >= 2 {
+	if s.FeatureLevel() >= fsm.ForeignNamesLevel {
 		return nil
 	}
 	var missed []string

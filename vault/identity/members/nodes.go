@@ -224,7 +224,7 @@ func (k *Keeper) React(s *fsm.State) {
 	}
 	var changes []fsm.Command
 	move := fsm.MoveNode{Node: k.plane.Node, ClusterAddr: k.cfg.ClusterAddr, APIAddr: k.cfg.APIAddr}
-	if n.Datacenter != k.cfg.Datacenter && s.FeatureLevel() >= 3 {
+	if n.Datacenter != k.cfg.Datacenter && s.FeatureLevel() >= fsm.DatacenterMoveLevel {
 		move.Datacenter = k.cfg.Datacenter
 	}
 	if n.ClusterAddr != move.ClusterAddr || n.APIAddr != move.APIAddr || move.Datacenter != "" {

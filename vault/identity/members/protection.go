@@ -11,7 +11,7 @@ import (
 // AllowsSealedKeystore returns control.ErrInvalid while nodes must still be able to return to a release that cannot open a keystore
 // sealed by a device.
 func AllowsSealedKeystore(s *fsm.State) error {
-	if r := s.Requires(2, "a keystore sealed by a device"); r.Code != fsm.CodeOK {
+	if r := s.Requires(fsm.SealedKeystoreLevel, "a keystore sealed by a device"); r.Code != fsm.CodeOK {
 		return fmt.Errorf("%w: %s", control.ErrInvalid, r.Message)
 	}
 	return nil

@@ -24,7 +24,7 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 			"configure it to send only the groups for this application")
 	}
 	names, unreadable := c.list(claim)
-	if r := s.Requires(2, "a login without it"); missing && r.Code != fsm.CodeOK { // level 1 cannot end the session when a deny is added
+	if r := s.Requires(fsm.UnknownGroupsLevel, "a login without it"); missing && r.Code != fsm.CodeOK { // level 1 cannot end the session when a deny is added
 		return nil, fmt.Errorf("it lacks the claim %s; %s", claim, r.Message)
 	}
 	if why := c.misspelt(claim); why != "" {
@@ -53,7 +53,7 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 	if omitted > maxWarnings {
 		warnings = append(warnings, fmt.Sprintf("your session omits %d more groups", omitted-maxWarnings))
 	}
-	if s.FeatureLevel() >= 2 {
+	if s.FeatureLevel() >= fsm.UnknownGroupsLevel {
 		open.Omitted, open.Session.GroupsUnknown = uint32(omitted+unreadable), missing || unreadable > 0 && len(names) == 0
 	}
 	if open.Session.GroupsUnknown && s.Access().DeniesGroupOf(a.Name) {

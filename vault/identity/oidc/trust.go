@@ -135,7 +135,7 @@ func (l *Logins) seal(ctx context.Context, s *fsm.State, provider string, kind s
 	if len(secret) == 0 {
 		return nil, nil
 	}
-	if r := s.Requires(2, "a "+kind.name); r.Code != fsm.CodeOK {
+	if r := s.Requires(fsm.ProviderSecretLevel, "a "+kind.name); r.Code != fsm.CodeOK {
 		return nil, &control.Refused{Code: r.Code, Message: r.Message}
 	}
 	for _, earlier := range settingsOf(s, provider) {

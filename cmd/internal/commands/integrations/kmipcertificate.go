@@ -24,8 +24,6 @@ const (
 	// appliance is the product that cannot run a renewal timer.
 	appliance     = "appliance"
 	applianceLife = 5 * 365 * 24 * time.Hour
-	// applianceLevel is the feature level that allows such a lifetime.
-	applianceLevel = 3
 )
 
 // readCSR takes an appliance's certificate request from its file.
@@ -54,7 +52,7 @@ func (o onboarding) fitTo(e *cli.Env, cluster *vaultpb.StatusReply) error {
 		needed = fsm.OpObjectEncrypt.Deed().Level()
 	}
 	if o.request.GetTtl().AsDuration() > pki.MaxClientLife {
-		needed = max(needed, applianceLevel)
+		needed = max(needed, fsm.ApplianceLevel)
 	}
 	if level < needed {
 		const format = "this KMIP client needs feature level %d, and the cluster is at level %d: upgrade every node, and raise the level"
@@ -64,11 +62,11 @@ func (o onboarding) fitTo(e *cli.Env, cluster *vaultpb.StatusReply) error {
 	case o.request.GetTtl() != nil:
 	case o.product != appliance:
 		o.request.Ttl = durationpb.New(kmipClientLife)
-	case level >= applianceLevel:
+	case level >= fsm.ApplianceLevel:
 		o.request.Ttl = durationpb.New(applianceLife)
 	default:
 		o.request.Ttl = durationpb.New(pki.MaxClientLife)
-		e.Say("warning: below feature level %d, a certificate lasts at most 398 days", applianceLevel)
+		e.Say("warning: below feature level %d, a certificate lasts at most 398 days", fsm.ApplianceLevel)
 	}
 	// A sealed cluster cannot sign, but it can still record a certificate that a database accepts.
 	unsealed := slices.ContainsFunc(cluster.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetLease() && !n.GetSealed() })

@@ -8,20 +8,18 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cluster/store"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/rejoin"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
-// SeedLevel is the feature level from which a token has a seed. Below it, the node must be able to return to release 0.3.
-const SeedLevel = 3
-
 const seedCheckLabel = "conclave/v1/seed-check"
 
 // NewSeed prepares the token of a directory that is about to become a member of a cluster at level. The result belongs in its membership.
 func NewSeed(dir string, t hsm.Token, level uint32) (seed members.Seed, err error) {
-	if level < SeedLevel {
+	if level < fsm.SeedLevel {
 		return seed, nil
 	}
 	seed.Original = !hasLogs(dir)
@@ -37,7 +35,7 @@ func NewSeed(dir string, t hsm.Token, level uint32) (seed members.Seed, err erro
 	return seed, err
 }
 
-// AddSeed prepares the token of a member whose cluster has reached SeedLevel. The result belongs in its membership.
+// AddSeed prepares the token of a member whose cluster has reached fsm.SeedLevel. The result belongs in its membership.
 func AddSeed(t hsm.Token) (seed members.Seed, err error) {
 	if err := t.MakeSeed(false); err != nil {
 		return seed, fmt.Errorf("making the token's seed: %w", err)

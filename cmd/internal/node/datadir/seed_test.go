@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/identity/members"
@@ -26,7 +27,7 @@ func TestAReusedTokenKeepsTheKeyOfItsEarlierLogs(t *testing.T) {
 				must(t, err)
 				return secret.Bytes[:]
 			}
-			none, err := datadir.NewSeed(old, token, datadir.SeedLevel-1)
+			none, err := datadir.NewSeed(old, token, fsm.SeedLevel-1)
 			must(t, err)
 			if _, err := token.SeedIsOriginal(); !errors.Is(err, hsm.ErrNoSeed) {
 				t.Fatalf("the token has a seed too early: %v", err)
@@ -45,7 +46,7 @@ func TestAReusedTokenKeepsTheKeyOfItsEarlierLogs(t *testing.T) {
 			if !sameDir {
 				dir = t.TempDir()
 			}
-			seed, err := datadir.NewSeed(dir, token, datadir.SeedLevel)
+			seed, err := datadir.NewSeed(dir, token, fsm.SeedLevel)
 			must(t, err)
 			if kept := bytes.Equal(first(seed), before); kept != sameDir {
 				t.Errorf("the new membership has the earlier key: %v", kept)
