@@ -40,6 +40,7 @@ func everyDay(t *testing.T, c *devCluster) {
 		{manualtest.Open(t, "import-export.md").Script(), []string{"conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem", "ID=$(conclave key import-key create old --algorithm ecdsa-p256 --out ik.pem --field id)", "--import-key ID", "--import-key $ID",
 			"--to ik.pem", "--to ik.pem --fingerprint $(openssl pkey -pubin -in ik.pem -outform DER | openssl sha256 -r | cut -c -64)",
 			"--to bank.pem", "--to bank.pem --fingerprint $(openssl pkey -pubin -in bank.pem -outform DER | openssl sha256 -r | cut -c -64)"}},
+		{manualtest.Open(t, "credentials.md#renewal").Script(), nil},
 		{manualtest.Open(t, "credentials.md#certificates").Script(), nil},
 		{manualtest.Open(t, "programs.md#rest").Script(), nil},
 		{manualtest.Open(t, "audit.md").Script(), []string{"conclave log keys", "cp log.jsonl old.jsonl\nconclave log keys",
