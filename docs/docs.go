@@ -17,7 +17,7 @@ type Section struct {
 
 // Contents lists every page once. README.md in this folder and "conclave help" are made from it.
 var Contents = []Section{
-	{"Start", "start", []string{"install", "quick-start", "concepts", "production", "first-cluster", "glossary"}},
+	{"Start", "start", []string{"install", "quick-start", "concepts", "production", "first-cluster", "questions", "glossary"}},
 	{"Guides: using keys", "guides", []string{
 		"use-keys", "manage-keys", "import-export", "programs", "console", "wallets", "wallet-clients",
 	}},
@@ -42,6 +42,7 @@ var Contents = []Section{
 var Aliases = map[string]string{
 	"windows":      "install",
 	"macos":        "install",
+	"faq":          "questions",
 	"lease":        "concepts",
 	"revocation":   "concepts",
 	"limits":       "security-model",

@@ -47,6 +47,22 @@ func TestRanking(t *testing.T) {
 	}
 }
 
+func TestCommonQuestionsFindTheirSections(t *testing.T) {
+	for query, want := range map[string]string{
+		"adding a node":               "add-node",
+		"size of a machine":           "performance",
+		"unsealing after a power cut": "power-cut",
+		"backups to S3":               "backup-s3",
+		"proxy":                       "proxies",
+		"does IPv6 work":              "ipv6",
+	} {
+		found := Search(query, 3)
+		if !slices.ContainsFunc(found, func(m Match) bool { return m.Name == want }) {
+			t.Errorf("%s: %s is not among %v", query, want, found)
+		}
+	}
+}
+
 func TestEverySectionOpensByItsName(t *testing.T) {
 	topics := map[string]Page{}
 	for _, p := range Topics() {
