@@ -95,7 +95,7 @@ func (s *productionSite) extendPolicy(sections string) {
 func (s *productionSite) checkWhatCustodiansKeep() {
 	for _, commands := range [][]string{
 		{"grant till sign-off checkout"},
-		{"client-cert issue --role user --name till --out again/", "token create --role user --name till"},
+		{"client-cert issue --role user --name till --out again/", "token create --role user --name till --out till.token"},
 	} {
 		approve := []string{"request", "approve"}
 		for _, command := range commands {

@@ -72,7 +72,7 @@ func fill(t *testing.T, formerProgram, program, token, from string) *migration {
 	s.ok(`for who in alice bob carol; do cp old/custodians/$who.key $who.identity; done`)
 	return &migration{
 		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program),
-		page: manualtest.Open(t, "older-releases.md#migrate"),
+		page:  manualtest.Open(t, "older-releases.md#migrate"),
 		token: token,
 	}
 }
