@@ -158,9 +158,6 @@ func (a *anchors) lacks(anchor fsm.Anchor) (bool, error) {
 	return a.lacking, nil
 }
 
-// AnchorTrouble is that of anchors.trouble, for alerts.
-func (v *Vault) AnchorTrouble() string { return v.anchors.trouble() }
-
 // trouble says, for status, that this node's log lost its end; empty: it did not, or long ago.
 func (a *anchors) trouble() string {
 	n, _ := a.own(a.plane.State())

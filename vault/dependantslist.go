@@ -28,7 +28,7 @@ const (
 // Dependants answers what depends on key versions. Every step that ends or narrows a key's use shows this answer.
 type Dependants struct {
 	plane  *control.Plane
-	keys   *Keys
+	keys   Catalog
 	uses   *Uses
 	access *access.Keeper
 }
@@ -38,7 +38,7 @@ type DependantsQuery struct {
 	Name    fsm.KeyName
 	Version fsm.Version // 0: all that are not destroyed
 	Request string      // an open request about the key, which the caller may see
-	Filter  KeyFilter
+	Filter  KeySelection
 
 	Old          bool          // only those below the primary version whose destruction is not scheduled
 	EndingWithin time.Duration // only those with a loss of use so long before or after now; 0: any
@@ -168,7 +168,7 @@ func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
 }
 
 // keysOf returns the keys of a page. A page that continues a key has only that key, from the returned version on.
-func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q DependantsQuery) (KeyPage, fsm.Version, error) {
+func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q DependantsQuery) (SelectedKeys, fsm.Version, error) {
 	rest, continues := strings.CutPrefix(q.Token, withinKey)
 	if q.Name == "" && !continues {
 		if q.EndingWithin != 0 && len(q.Filter.States) == 0 { // keys that were just destroyed belong in the list
@@ -176,8 +176,7 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 				q.Filter.States = append(q.Filter.States, state.String())
 			}
 		}
-		q.Filter.endingWithin = q.EndingWithin
-		page, err := ds.keys.List(ctx, c, q.Filter, q.Token, q.Size)
+		page, err := ds.keys.Select(ctx, c, KeyQuery{KeySelection: q.Filter, EndingWithin: q.EndingWithin, Token: q.Token, Size: q.Size})
 		return page, 0, err
 	}
 	name, from := q.Name, fsm.Version(0)
@@ -185,16 +184,16 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 		number, key, _ := strings.Cut(rest, ":")
 		n, err := strconv.ParseUint(number, 10, 32)
 		if name, from = fsm.KeyName(key), fsm.Version(n); !continues || err != nil || q.Name != "" && name != q.Name {
-			return KeyPage{}, 0, fmt.Errorf("%w: the page token %.40q; list again from the beginning", control.ErrInvalid, q.Token)
+			return SelectedKeys{}, 0, fmt.Errorf("%w: the page token %.40q; list again from the beginning", control.ErrInvalid, q.Token)
 		}
 	}
 	k, index, err := ds.key(ctx, c, name, q.Request)
 	if err == nil && q.Version != 0 && k.VersionRecord(q.Version) == nil {
 		err = fmt.Errorf("%w: key %s has no version %d", guard.ErrNotFound, name, q.Version)
 	}
-	page := KeyPage{Keys: []fsm.Key{k}, Index: index}
+	page := SelectedKeys{Keys: []fsm.Key{k}, Index: index}
 	if q.Name == "" {
-		page.Next = After(k)
+		page.Next = ds.keys.TokenAfter(k)
 	}
 	return page, from, err
 }

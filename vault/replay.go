@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -79,7 +78,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 	var needs fsm.Needs
 	if cmd != nil {
 		q.Summary = false
-		if q.then, needs, err = try(ctx, u.plane, now, c, cmd); err != nil {
+		if q.then, needs, err = u.plane.Try(ctx, now, c, cmd); err != nil {
 			return out, err
 		}
 	}
@@ -131,52 +130,4 @@ func (q *replayQuery) authorize(c policy.Principal, cmd fsm.Command) error {
 		return nil
 	}
 	return fmt.Errorf("%w; to preview a change, a grant of %s on its path is enough", refusal, fsm.ReadGrants)
-}
-
-// Tried is what a change of a key would lead to.
-type Tried struct {
-	Refused error
-	Needs   fsm.Needs
-	Key     fsm.Key
-	Index   uint64
-	// NeedsOverride is the text of fsm.State.NeedsOverride, for a caller who may destroy the key.
-	NeedsOverride string
-}
-
-// Check tries a change on a copy of the state, for whoever may see the key. A refusal is an answer and no error: nobody has attempted anything.
-func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey) (Tried, error) {
-	s, err := ks.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
-	if err == nil {
-		_, _, err = ks.plane.Key(ctx, c, cmd.Name)
-	}
-	if err == nil && cmd.Action == "" {
-		err = fmt.Errorf("%w: name an action", control.ErrInvalid)
-	}
-	if err != nil {
-		return Tried{}, err
-	}
-	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
-	if out.Refused == nil && s.DependsOnUses(cmd) != nil {
-		_ = ks.plane.CollectUses(ctx, cmd) // the order itself does not wait for a missing node either
-		if s, err = ks.plane.Current(ctx); err != nil {
-			return Tried{}, err
-		}
-		if why := s.NeedsOverride(s.KeyRecord(cmd.Name), cmd.Version, ks.plane.Clock.Stamp(ctx)); why != nil {
-			out.NeedsOverride = why.Error()
-		}
-	}
-	if out.Refused == nil {
-		var then *fsm.State
-		then, out.Needs, out.Refused = try(ctx, ks.plane, s, c, cmd)
-		out.Key, _ = then.Key(cmd.Name)
-	}
-	return out, nil
-}
-
-// try returns the state that a change would lead to. The caller need not have the right to make it.
-func try(ctx context.Context, plane *control.Plane, s *fsm.State, c policy.Principal, cmd fsm.Command) (*fsm.State, fsm.Needs, error) {
-	now := plane.Clock.Stamp(ctx)
-	id := fsm.RequestID(warrant.NewRequestID(now.Time())) // by this machine's clock, it could have expired already
-	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: id, Time: now})
-	return then, needs, control.Refusal(r)
 }

@@ -86,7 +86,7 @@ func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Pri
 	if err := policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)); err != nil {
 		return s, fsm.Needs{}, err
 	}
-	then, needs, err := try(ctx, ds.plane, s, c, cmd)
+	then, needs, err := ds.plane.Try(ctx, s, c, cmd)
 	if err != nil {
 		return s, fsm.Needs{}, err
 	}

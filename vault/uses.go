@@ -23,12 +23,6 @@ const kindUses = "uses" // a call between nodes
 // joinTime is how soon after its admission a node has begun its usage log, with room for clocks that differ.
 const joinTime = 15 * time.Second
 
-// Uses shows the usage logs of all nodes, each of which has its own.
-type Uses struct {
-	plane *control.Plane
-	usage *usage.Log // this node's
-}
-
 // UseFilter says which single uses are wanted.
 type UseFilter struct {
 	Node  fsm.NodeID  // whose usage log; empty: every node's

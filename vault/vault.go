@@ -160,13 +160,10 @@ type Vault struct {
 
 	Authority *Authority
 
-	anchors *anchors
 	budgets *budgets
 	graces  *graces
 	due     *scheduler
 	eraser  *eraser
-
-	handovers *handovers
 }
 
 // New makes a vault and hooks it to its replica; call it before raft starts.
@@ -213,7 +210,7 @@ func New(cfg Config) (*Vault, error) {
 			return done.Erasure, err
 		},
 	})
-	v.anchors = &anchors{plane: v.Control, usage: cfg.Usage, identity: cfg.Token.Identity(), admitted: cfg.Admitted}
+	v.Uses = newUses(usesConfig{Control: v.Control, Usage: cfg.Usage, Identity: cfg.Token.Identity(), Admitted: cfg.Admitted})
 	if cfg.LogsTrouble == nil {
 		cfg.LogsTrouble = cfg.Usage.Trouble
 	}
@@ -222,7 +219,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
-		AnchorTrouble: v.anchors.trouble,
+		AnchorTrouble: v.Uses.AnchorTrouble,
 		TangAddr:      cfg.TangAddr,
 		BeforeRaise:   v.beforeRaise,
 		CheckHost:     cfg.CheckHost,
@@ -253,10 +250,8 @@ func New(cfg Config) (*Vault, error) {
 		return errors.Join(v.Misuse.ReportAsked(ctx), g.ReportUses(ctx, k, v.Control.Tell))
 	})
 	v.Classes = &Classes{plane: v.Control}
-	v.Uses = &Uses{plane: v.Control, usage: cfg.Usage}
-	v.handovers = &handovers{plane: v.Control, uses: v.Uses}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
-	v.Dependants = &Dependants{plane: v.Control, keys: v.Keys, uses: v.Uses, access: v.Access}
+	v.Dependants = NewDependants(v.Uses, keyCatalog{v.Keys}, v.Access)
 	v.due = &scheduler{plane: v.Control, keys: v.Keys, issuers: v.Issuers}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {
@@ -268,9 +263,6 @@ func New(cfg Config) (*Vault, error) {
 	v.Keys.answerPeers()
 	v.due.answerPeers()
 	v.Authority.answerPeers()
-	v.Uses.answerPeers()
-	v.handovers.answerPeers()
-	v.anchors.answerPeers()
 	return v, nil
 }
 
@@ -281,8 +273,10 @@ func (v *Vault) Run(ctx context.Context) error {
 	g.Go(func() error { return v.Control.Run(ctx, v.react) })
 	g.Go(func() error { return v.Misuse.Run(ctx) })
 	g.Go(func() error { return v.Calls.Run(ctx) })
-	g.Go(func() error { return v.handovers.run(ctx) })
-	for _, run := range []func(context.Context) error{v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.anchors.run} {
+	g.Go(func() error { return v.Uses.Run(ctx) })
+	for _, run := range []func(context.Context) error{
+		v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run,
+	} {
 		g.Go(func() error { return run(ctx) })
 	}
 	if err := g.Wait(); !errors.Is(err, context.Canceled) {

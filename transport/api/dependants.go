@@ -16,7 +16,7 @@ func (s keysServer) ListDependants(ctx context.Context, r *vaultpb.ListDependant
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListDependantsReply, error) {
 		p, err := s.vault.Dependants.List(ctx, c, vault.DependantsQuery{
 			Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Request: r.GetApprovalRequest(),
-			Filter: vault.KeyFilter{
+			Filter: vault.KeySelection{
 				Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
 			},
 			Old: r.GetOld(), EndingWithin: duration(r.GetEndingWithin()), IdleFor: duration(r.GetIdleFor()),

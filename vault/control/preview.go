@@ -1,9 +1,12 @@
 package control
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/replica"
 )
 
@@ -37,4 +40,12 @@ func needsRehearsal(c fsm.Command) bool {
 		return false
 	}
 	return !fsm.DeedOf(c).Has(fsm.Foreseen)
+}
+
+// Try returns the state that a change would lead to, and proposes nothing. The caller need not have the right to make it.
+func (p *Plane) Try(ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.Command) (*fsm.State, fsm.Needs, error) {
+	now := p.Clock.Stamp(ctx)
+	id := fsm.RequestID(warrant.NewRequestID(now.Time())) // by this machine's clock, it could have expired already
+	r, then, needs := s.Try(fsm.Entry{Command: cmd, Actor: c.ID, Credential: c.Credential, RequestID: id, Time: now})
+	return then, needs, Refusal(r)
 }

@@ -58,7 +58,8 @@ func (n *node) facts() alert.Facts {
 	f := alert.Facts{
 		Now: fsm.TimeOf(now), State: s, Complete: s.Initialised() && n.replica.Complete(s) == nil,
 		Leaderless: !led, OtherTree: n.replica.Differs() != nil || n.cluster.Leases.Disputed(), Clock: plane.Clock.Alarm(),
-		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(), Anchor: n.vault.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
+		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(),
+		Anchor: n.vault.Uses.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
 	f.AddressConflict = n.addressConflict()
 	f.RefusedLeader = n.cluster.Usurped() != nil

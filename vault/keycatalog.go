@@ -1,0 +1,22 @@
+package vault
+
+import (
+	"context"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/policy"
+)
+
+// keyCatalog adapts Keys to Catalog.
+type keyCatalog struct{ *Keys }
+
+func (ks keyCatalog) Select(ctx context.Context, c policy.Principal, q KeyQuery) (SelectedKeys, error) {
+	filter := KeyFilter{
+		Prefix: q.Prefix, States: q.States, Classes: q.Classes, Algorithms: q.Algorithms, Labels: q.Labels,
+		endingWithin: q.EndingWithin,
+	}
+	page, err := ks.List(ctx, c, filter, q.Token, q.Size)
+	return SelectedKeys{Keys: page.Keys, Next: page.Next, Index: page.Index}, err
+}
+
+func (keyCatalog) TokenAfter(k fsm.Key) string { return After(k) }
