@@ -63,7 +63,7 @@ break_promises() {
 }
 
 misinform_officers() {
-  edit vault/callers.go \
+  edit vault/uses/callers.go \
     's/^\t\tif v := versions\[id\.of\]; /if planted == "rare-caller-omitted" \&\& time.Since(c.Last) > 90*24*time.Hour { continue }; &/' \
     's/^\tmembers = slices\.DeleteFunc\(members, func\(n nodeSummary\)/if planted == "node-omitted" { members = members[:1] }; &/' \
     's/^\t\t\tversions\[id\.of\] = v$/&; if planted == "caller-invented" { id.of.Version++; v = versions[id.of]; v.Callers = append(v.Callers, c); & }/'

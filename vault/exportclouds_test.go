@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -56,7 +57,7 @@ func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
 	out, err := device.Keys.Export(usage.WithCall(t.Context(), &call), w.Admin, id, export)
 	w.must(err)
 	w.must(w.Node(out.Node).Uses.Log().Rotate(t.Context())) // only records on the disk are listed
-	page, err := device.Uses.List(t.Context(), w.Admin, vault.UseFilter{Node: out.Node, Key: "pan"}, "", 10)
+	page, err := device.Uses.List(t.Context(), w.Admin, uses.UseFilter{Node: out.Node, Key: "pan"}, "", 10)
 	if err != nil || len(page.Uses) != 1 || page.Uses[0].Address != call.Address || page.Uses[0].Door != call.Door {
 		t.Errorf("the exporting node recorded %+v, %v", page.Uses, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -79,7 +80,7 @@ func (a *aging) read() {
 	a.must(err)
 }
 
-func (a *aging) signOff() vault.SignedOff {
+func (a *aging) signOff() uses.SignedOff {
 	a.t.Helper()
 	out, err := a.Node("n1").Dependants.SignOff(a.t.Context(), a.Admin, vaulttest.Request(), fsm.SignOff{Name: "k", Below: 2}, false)
 	a.must(err)

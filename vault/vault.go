@@ -35,6 +35,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/objects"
 	"github.com/conclave-vault/conclave/vault/replica"
 	"github.com/conclave-vault/conclave/vault/tang"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/wallet"
 )
 
@@ -150,8 +151,8 @@ type Vault struct {
 	Tang         *tang.Keys
 	Crypto       *Crypto
 	Classes      *Classes
-	Uses         *Uses
-	Dependants   *Dependants
+	Uses         *uses.Uses
+	Dependants   *uses.Dependants
 	Backups      *Backups
 	Minutes      *Minutes
 	Misuse       *misuse.Monitor
@@ -210,7 +211,7 @@ func New(cfg Config) (*Vault, error) {
 			return done.Erasure, err
 		},
 	})
-	v.Uses = newUses(usesConfig{Control: v.Control, Usage: cfg.Usage, Identity: cfg.Token.Identity(), Admitted: cfg.Admitted})
+	v.Uses = uses.New(uses.Config{Control: v.Control, Usage: cfg.Usage, Identity: cfg.Token.Identity(), Admitted: cfg.Admitted})
 	if cfg.LogsTrouble == nil {
 		cfg.LogsTrouble = cfg.Usage.Trouble
 	}
@@ -251,7 +252,7 @@ func New(cfg Config) (*Vault, error) {
 	})
 	v.Classes = &Classes{plane: v.Control}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
-	v.Dependants = NewDependants(v.Uses, keyCatalog{v.Keys}, v.Access)
+	v.Dependants = uses.NewDependants(v.Uses, keyCatalog{v.Keys}, v.Access)
 	v.due = &scheduler{plane: v.Control, keys: v.Keys, issuers: v.Issuers}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {

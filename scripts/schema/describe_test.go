@@ -118,7 +118,7 @@ func list(t *testing.T) map[string]listed {
 }
 
 // recordedPaths gives a package the path under which releases recorded it. A package's path is not part of any encoding.
-var recordedPaths = strings.NewReplacer("cmd/internal/node/", "cmd/internal/", "internal/space", "cluster/space")
+var recordedPaths = strings.NewReplacer("cmd/internal/node/", "cmd/internal/", "internal/space", "cluster/space", "vault/uses", "vault")
 
 func short(pkg *types.Package) string {
 	return recordedPaths.Replace(strings.TrimPrefix(pkg.Path(), module))

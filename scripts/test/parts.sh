@@ -45,7 +45,7 @@ part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "ru
 # scripts/guarantees_test.go checks that they include the tests which the security model cites.
 core=(
   "$node" ./cmd/internal/commands ./cluster ./fsm ./hsm/pkcs11 ./hsm/soft ./hsm ./cluster/lease ./transport/pipeline
-  ./vault ./vault/guard ./vault/policy ./vault/wallet ./vault/replica
+  ./vault ./vault/uses ./vault/guard ./vault/policy ./vault/wallet ./vault/replica
   ./vault/custody/{ceremony,seal,backup} ./vault/audit/{journal,proof,usage}
 )
 
@@ -149,7 +149,7 @@ raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
 # peer's new address, and the same id with it.
 unraced=(TestSoak TestMovedNode TestDisksThatLie)
 
-concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/guard ./vault/audit/usage ./vault/audit/journal"
+concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/uses ./vault/guard ./vault/audit/usage ./vault/audit/journal"
 concurrent+=" ./vault/custody/seal ./vault/identity/members ./vault/audit/feed ./vault/audit/archive ./vault/control ./hsm/internal/drain"
 part race "the short tests of the packages in which goroutines meet, with the race detector"
 part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }

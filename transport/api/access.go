@@ -11,10 +11,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // ChangeGrants implements vaultpb.AccessServer.
@@ -165,7 +165,7 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 				return fsm.SetKeyClass{Name: fsm.KeyName(key.GetName()), Class: key.GetClass(), Reason: reason}, nil
 			}
 		}
-		f := vault.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince()), Summary: r.GetSummary()}
+		f := uses.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince()), Summary: r.GetSummary()}
 		f.Version = r.GetVersion()
 		f.Prefix = r.GetPrefix()
 		p, err := s.vault.Uses.Replay(ctx, c, f, change, r.GetPageToken())
@@ -177,14 +177,14 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 	})
 }
 
-func replayGapToPB(g vault.ReplayGap) *vaultpb.RecordGap {
+func replayGapToPB(g uses.ReplayGap) *vaultpb.RecordGap {
 	return &vaultpb.RecordGap{
 		Node: string(g.Node), Key: string(g.Key), Cause: string(g.Cause), Reason: g.Reason(), Brief: g.Brief(),
 		From: stamp(fsm.TimeOf(g.From)), To: stamp(fsm.TimeOf(g.To)),
 	}
 }
 
-func useLineToPB(l vault.UseLine) *vaultpb.UseSum {
+func useLineToPB(l uses.UseLine) *vaultpb.UseSum {
 	from, _ := l.From.MarshalText() // empty for none
 	return &vaultpb.UseSum{
 		Principal: string(l.Who), Action: string(l.Action), Key: string(l.Key), Address: string(from), Node: string(l.Node), Count: l.Count, Last: stamp(fsm.TimeOf(l.Last)), Refused: l.Refused,

@@ -7,9 +7,9 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // ReleaseKeys implements vaultpb.KeysServer.
@@ -56,7 +56,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	})
 	at := max(now.Time(), fsm.TimeOf(s.vault.Control.Now()))
 	for i := range k.Versions {
-		pb.Versions[i].Finish = finishToPB(vault.FinishOf(now, &k, &k.Versions[i], at))
+		pb.Versions[i].Finish = finishToPB(uses.FinishOf(now, &k, &k.Versions[i], at))
 	}
 	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
 	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))

@@ -20,13 +20,13 @@ import (
 	"github.com/conclave-vault/conclave/internal/seed/property"
 	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/members"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // conversion is one converter to protobuf, seen from outside: which field of the message tells which field of the domain.
@@ -49,10 +49,10 @@ func conversions() map[string]conversion {
 	checkpoint, proven := filled[record.Checkpoint](), filled[record.ProvenEvent]()
 	budget, approval, path := filled[fsm.Budget](), filled[fsm.Approval](), filled[topology.Link]()
 	effect, link, destruction, receipt := filled[fsm.ClassEffect](), filled[fsm.Link](), filled[fsm.Destruction](), filled[fsm.Receipt]()
-	uses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
+	keyUses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
 	fitness := filled[topology.Fitness]()
 	hostCheck := filled[members.HostCheck]()
-	inUse := fsm.Uses{Limit: *limit, KnownSince: uses.KnownSince, Versions: []fsm.VersionUses{uses.Versions[0]}}
+	inUse := fsm.Uses{Limit: *limit, KnownSince: keyUses.KnownSince, Versions: []fsm.VersionUses{keyUses.Versions[0]}}
 	inUse.Versions[0].Version = version.Version
 	calendar := fsm.Calendar{NextRotation: version.CreatedAt, Versions: slices.Repeat([]fsm.Period{{Originator: version.CreatedAt, Recipient: version.ChangedAt}}, len(key.Versions))}
 	usedVersion := func() proto.Message {
@@ -62,7 +62,7 @@ func conversions() map[string]conversion {
 	return map[string]conversion{
 		"limit":  {limit, func() proto.Message { return limitToPB(*limit) }, nil, nil},
 		"holder": {holder, func() proto.Message { return holderToPB(*holder) }, nil, nil},
-		"uses": {uses, func() proto.Message { return keyBudgetToPB(*uses) }, map[string][]string{
+		"uses": {keyUses, func() proto.Message { return keyBudgetToPB(*keyUses) }, map[string][]string{
 			"spent_operations": {"Spent"}, "spent_bytes": {"Spent"}, "reserved_operations": {"Reserved"}, "reserved_bytes": {"Reserved"},
 			"reserved": {"Holders"}, "window_started_at": {"Since"}, "renewed_at": {"Renewed"},
 		}, map[string]string{"KnownSince": "the key tells it", "Versions": "the versions tell it"}},
@@ -85,7 +85,7 @@ func conversions() map[string]conversion {
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows", "Renewal": "the issuer has it"}},
 		"version": {version, func() proto.Message {
 			pb := usedVersion()
-			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(vault.VersionFinish{SignOff: version.SignOff})})
+			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(uses.VersionFinish{SignOff: version.SignOff})})
 			return pb
 		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},

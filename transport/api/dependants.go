@@ -6,17 +6,17 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/keydates"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // ListDependants implements vaultpb.KeysServer.
 func (s keysServer) ListDependants(ctx context.Context, r *vaultpb.ListDependantsRequest) (*vaultpb.ListDependantsReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListDependantsReply, error) {
-		p, err := s.vault.Dependants.List(ctx, c, vault.DependantsQuery{
+		p, err := s.vault.Dependants.List(ctx, c, uses.DependantsQuery{
 			Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Request: r.GetApprovalRequest(),
-			Filter: vault.KeySelection{
+			Filter: uses.KeySelection{
 				Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
 			},
 			Old: r.GetOld(), EndingWithin: duration(r.GetEndingWithin()), IdleFor: duration(r.GetIdleFor()),
@@ -26,7 +26,7 @@ func (s keysServer) ListDependants(ctx context.Context, r *vaultpb.ListDependant
 	})
 }
 
-func dependantsToPB(d vault.VersionDependants) *vaultpb.VersionDependants {
+func dependantsToPB(d uses.VersionDependants) *vaultpb.VersionDependants {
 	pb := &vaultpb.VersionDependants{
 		Key: string(d.Key), Version: uint32(d.Version), State: d.State.String(),
 		Callers: each(d.Callers, versionCallerToPB), CallersHidden: d.Hidden, OtherUses: d.Overflow.Count,
@@ -60,7 +60,7 @@ func dependantsToPB(d vault.VersionDependants) *vaultpb.VersionDependants {
 	return pb
 }
 
-func versionCallerToPB(c vault.Caller) *vaultpb.VersionCaller {
+func versionCallerToPB(c uses.Caller) *vaultpb.VersionCaller {
 	pb := &vaultpb.VersionCaller{
 		Principal: string(c.Who), Action: string(c.Action), Count: c.Count, First: stamp(fsm.TimeOf(c.First)), Last: stamp(fsm.TimeOf(c.Last)),
 	}

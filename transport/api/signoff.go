@@ -5,8 +5,8 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // SignOff implements vaultpb.KeysServer.
@@ -54,7 +54,7 @@ func autoDestructionToPB(l fsm.Loss) *vaultpb.AutoDestruction {
 }
 
 // finishToPB returns nil for a version about which nothing was ever stated, and which is not kept.
-func finishToPB(s vault.VersionFinish) *vaultpb.VersionFinish {
+func finishToPB(s uses.VersionFinish) *vaultpb.VersionFinish {
 	if s.Finish.By == "" && s.SignOff == nil && s.KeptFor == "" {
 		return nil
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // ListUses implements vaultpb.LogServer.
@@ -35,8 +35,8 @@ func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*v
 }
 
 // UseFilterFromPB is what a request asks for. The command line searches files of a usage log with it.
-func UseFilterFromPB(r *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
-	f := vault.UseFilter{Node: fsm.NodeID(r.GetNode()), Key: fsm.KeyName(r.GetKey()), Filter: usage.Filter{Principal: r.GetActor(), Actions: r.GetActions(), Reads: r.GetReads()}}
+func UseFilterFromPB(r *vaultpb.ListUsesRequest) (uses.UseFilter, error) {
+	f := uses.UseFilter{Node: fsm.NodeID(r.GetNode()), Key: fsm.KeyName(r.GetKey()), Filter: usage.Filter{Principal: r.GetActor(), Actions: r.GetActions(), Reads: r.GetReads()}}
 	f.Version, f.Summary = r.GetVersion(), r.GetSummary()
 	for into, t := range map[*time.Time]*timestamppb.Timestamp{&f.Since: r.GetSince(), &f.Until: r.GetUntil()} {
 		if t != nil && !t.IsValid() {
@@ -56,16 +56,16 @@ func UseFilterFromPB(r *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
 	return f, nil
 }
 
-func unansweredToPB(u vault.Unanswered) *vaultpb.UnansweredNode {
+func unansweredToPB(u uses.Unanswered) *vaultpb.UnansweredNode {
 	return &vaultpb.UnansweredNode{Node: string(u.Node), Error: u.Err.Error()}
 }
 
-func (s logServer) useToPB(e vault.Use) *vaultpb.Use {
+func (s logServer) useToPB(e uses.Use) *vaultpb.Use {
 	return UseToPB(e, func(id string) fsm.KeyName { return s.vault.Uses.KeyName(id) })
 }
 
 // UseToPB is a record of a usage log as the API shows it. The command line shows files of that log with it.
-func UseToPB(e vault.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
+func UseToPB(e uses.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 	missing := func(why string) *vaultpb.Use {
 		return &vaultpb.Use{Node: string(e.Node), Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Missing: e.Missing, Outcome: "not-recorded", Reason: why}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/record"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 func (w *world) anchorOf(id fsm.NodeID) fsm.Anchor {
@@ -81,7 +82,7 @@ func TestUsageLogsAreAnchored(t *testing.T) {
 		if said := w.statusOf("n3").AnchorTrouble; !strings.Contains(said, "was behind its anchor on") || w.anchorOf("n3").Next <= had.Next {
 			t.Errorf("status says %q of %+v", said, w.anchorOf("n3"))
 		}
-		page, err := first.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{}, "", 100)
+		page, err := first.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{}, "", 100)
 		if w.must(err); len(page.Unanswered) != 1 || page.Unanswered[0].Node != "n3" {
 			t.Errorf("%+v", page.Unanswered)
 		}
@@ -132,7 +133,7 @@ func TestAListOfUsesEnds(t *testing.T) {
 			for range 3 {
 				w.must(p.usage.Settle(w.ctx(), &usage.Entry{Time: time.Now(), Outcome: usage.Done}))
 			}
-			page, err := p.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{}, token, 1)
+			page, err := p.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{}, token, 1)
 			if w.must(err); pages > 3 {
 				t.Fatalf("page %d of a list of 3", pages)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // wantSignatures asks every running node how often the key "pay" has signed, and how many gaps the record has.
@@ -165,7 +166,7 @@ func TestTheLedgerTellsIdleVersionsAfterANodeIsLost(t *testing.T) {
 		time.Sleep(20 * time.Minute) // of the bubble's clock
 		want := func(name fsm.KeyName, idleFor time.Duration, used, gap bool) {
 			t.Helper()
-			page, err := first.vault.Dependants.List(w.ctx(), w.admin, vault.DependantsQuery{Name: name, IdleFor: idleFor})
+			page, err := first.vault.Dependants.List(w.ctx(), w.admin, uses.DependantsQuery{Name: name, IdleFor: idleFor})
 			w.must(err)
 			got := page.Versions[0].Obstacles
 			if slices.Contains(got, dependence.Used) != used || slices.Contains(got, dependence.Gap) != gap {
@@ -181,7 +182,7 @@ func TestTheLedgerTellsIdleVersionsAfterANodeIsLost(t *testing.T) {
 		want("used", 2*time.Minute, false, false)
 		want("pair", 2*time.Minute, false, true)
 		for _, name := range []fsm.KeyName{"written", "used"} {
-			page, err := first.vault.Dependants.List(w.ctx(), w.admin, vault.DependantsQuery{Name: name})
+			page, err := first.vault.Dependants.List(w.ctx(), w.admin, uses.DependantsQuery{Name: name})
 			w.must(err)
 			if writes := page.Versions[0].Remainder.Writes; writes != 1 {
 				t.Errorf("%s: %d of the lost node's 1 write are counted", name, writes)

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 // durableClass makes a class like standard, whose records are on the disk before the answer.
@@ -33,7 +34,7 @@ func (w *world) durableClass(p *process, name string) {
 }
 
 // listUses reads a node's usage log through another node, page by page, as operations of request ids.
-func (w *world) listUses(p *process, f vault.UseFilter) (all []string) {
+func (w *world) listUses(p *process, f uses.UseFilter) (all []string) {
 	w.t.Helper()
 	for token := ""; ; {
 		page, err := p.vault.Uses.List(w.ctx(), w.admin, f, token, 2)
@@ -79,22 +80,22 @@ func TestUsesAreListedFromAnyNode(t *testing.T) {
 		sign(first, "a", "r4")
 		other := w.node("n2")
 		sign(other, "a", "elsewhere")
-		want := func(p *process, f vault.UseFilter, want ...string) {
+		want := func(p *process, f uses.UseFilter, want ...string) {
 			t.Helper()
 			if got := w.listUses(p, f); !slices.Equal(got, want) {
 				t.Errorf("%+v: %q, want %q", f, got, want)
 			}
 		}
-		want(other, vault.UseFilter{}, "sign r0", "sign r1", "sign r2", "sign r3", "sign ", "sign r4", "sign elsewhere")
-		want(first, vault.UseFilter{Node: "n2"}, "sign elsewhere")
-		want(other, vault.UseFilter{Node: first.id, Key: "a"}, "sign r0", "sign r1", "sign r2", "sign r4")
-		want(other, vault.UseFilter{Node: first.id, Since: w.usesOf(first.id)[3].Time, Key: "b"}, "sign r3", "sign ")
+		want(other, uses.UseFilter{}, "sign r0", "sign r1", "sign r2", "sign r3", "sign ", "sign r4", "sign elsewhere")
+		want(first, uses.UseFilter{Node: "n2"}, "sign elsewhere")
+		want(other, uses.UseFilter{Node: first.id, Key: "a"}, "sign r0", "sign r1", "sign r2", "sign r4")
+		want(other, uses.UseFilter{Node: first.id, Since: w.usesOf(first.id)[3].Time, Key: "b"}, "sign r3", "sign ")
 		w.refusesToList(other)
-		page, err := other.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{}, "", 3)
+		page, err := other.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{}, "", 3)
 		w.must(err)
 		w.isolate("n3")
 		for range 2 { // the second page knows it from the first
-			page, err = other.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{}, page.Next, 2)
+			page, err = other.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{}, page.Next, 2)
 			w.must(err)
 			if len(page.Uses) != 2 || len(page.Unanswered) != 1 || page.Unanswered[0].Node != "n3" {
 				t.Errorf("%+v", page)
@@ -102,14 +103,14 @@ func TestUsesAreListedFromAnyNode(t *testing.T) {
 			w.rejoin("n3")
 		}
 		w.must(w.reorder(w.ctx(), other, first.id, members.NodeRemove))
-		for _, f := range []vault.UseFilter{{}, {Key: "a"}} { // its uses went with it, and an empty list would say that there were none
+		for _, f := range []uses.UseFilter{{}, {Key: "a"}} { // its uses went with it, and an empty list would say that there were none
 			page, err = other.vault.Uses.List(w.ctx(), w.admin, f, "", 10)
 			w.must(err)
 			if len(page.Unanswered) != 1 || page.Unanswered[0].Node != first.id || !strings.Contains(page.Unanswered[0].Err.Error(), "it left the cluster on ") {
 				t.Errorf("%+v", page)
 			}
 		}
-		if _, err := other.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{Node: first.id}, "", 10); !errors.Is(err, guard.ErrNotFound) || !strings.Contains(err.Error(), "it left") {
+		if _, err := other.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{Node: first.id}, "", 10); !errors.Is(err, guard.ErrNotFound) || !strings.Contains(err.Error(), "it left") {
 			t.Error(err)
 		}
 		w.stop(first.id)
@@ -144,15 +145,15 @@ func TestAnAnswerNamesWhatANodeLacks(t *testing.T) {
 		began := time.Now()
 		time.Sleep(time.Second)
 		p = w.start(p.id)
-		page, err := p.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{}, "", 10)
+		page, err := p.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{}, "", 10)
 		w.must(err)
 		if len(page.Unanswered) != 1 || page.Unanswered[0].Node != p.id || !strings.Contains(page.Unanswered[0].Err.Error(), "its usage log begins on "+began.UTC().Format(time.RFC3339)) {
 			t.Errorf("%+v", page.Unanswered)
 		}
-		if !slices.ContainsFunc(page.Uses, func(u vault.Use) bool { return u.Kind == usage.KindCrash }) {
+		if !slices.ContainsFunc(page.Uses, func(u uses.Use) bool { return u.Kind == usage.KindCrash }) {
 			t.Errorf("no word of the crash: %+v", page.Uses)
 		}
-		page, err = p.vault.Uses.List(w.ctx(), w.admin, vault.UseFilter{Since: began.Add(time.Millisecond)}, "", 10)
+		page, err = p.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{Since: began.Add(time.Millisecond)}, "", 10)
 		w.must(err)
 		if len(page.Unanswered) != 0 {
 			t.Errorf("all that was asked for is here: %+v", page.Unanswered)
@@ -166,12 +167,12 @@ func (w *world) refusesToList(p *process) {
 	bob := w.employ(p, fsm.RoleUser, "bob")
 	for _, c := range []struct {
 		who   policy.Principal
-		f     vault.UseFilter
+		f     uses.UseFilter
 		token string
 		limit int
 		want  error
 	}{
-		{who: bob, want: policy.ErrDenied}, {who: w.admin, f: vault.UseFilter{Node: "n9"}, want: guard.ErrNotFound}, {who: w.admin, f: vault.UseFilter{Key: "none"}, want: guard.ErrNotFound},
+		{who: bob, want: policy.ErrDenied}, {who: w.admin, f: uses.UseFilter{Node: "n9"}, want: guard.ErrNotFound}, {who: w.admin, f: uses.UseFilter{Key: "none"}, want: guard.ErrNotFound},
 		{who: w.admin, token: "x", want: control.ErrInvalid}, {who: w.admin, limit: 1001, want: control.ErrInvalid}, {who: w.admin, limit: -1, want: control.ErrInvalid},
 	} {
 		if _, err := p.vault.Uses.List(w.ctx(), c.who, c.f, c.token, c.limit); !errors.Is(err, c.want) {

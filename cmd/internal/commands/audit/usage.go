@@ -27,11 +27,11 @@ import (
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/audit/segment"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/uses"
 )
 
 func usageCommand(e *cli.Env) *cobra.Command {
@@ -170,10 +170,10 @@ Files from release 0.1 are not encrypted, and need only --data-dir.`,
 	return c
 }
 
-func useFilter(q *vaultpb.ListUsesRequest) (vault.UseFilter, error) {
+func useFilter(q *vaultpb.ListUsesRequest) (uses.UseFilter, error) {
 	f, err := api.UseFilterFromPB(q)
 	if err == nil {
-		err = vault.CheckUseFilter(f)
+		err = uses.CheckUseFilter(f)
 	}
 	if err != nil {
 		return f, cli.BadArgument(err.Error(), "")
@@ -264,7 +264,7 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 		reply := &vaultpb.ListUsesReply{Unanswered: slices.Clone(unread)}
 		for _, r := range page.Entries {
 			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
-			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(vault.Use{Node: fsm.NodeID(node), Entry: r}, name)))
+			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(uses.Use{Node: fsm.NodeID(node), Entry: r}, name)))
 		}
 		if !page.Done {
 			reply.NextPageToken = strconv.FormatUint(page.Next, 10)

@@ -1,4 +1,4 @@
-package vault_test
+package uses_test
 
 import (
 	"context"

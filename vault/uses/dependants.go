@@ -1,4 +1,4 @@
-package vault
+package uses
 
 import (
 	"slices"

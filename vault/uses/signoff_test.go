@@ -1,4 +1,4 @@
-package vault_test
+package uses_test
 
 import (
 	"errors"
@@ -9,9 +9,9 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -48,7 +48,7 @@ func (w cluster) grant(name string, scope fsm.Scope, actions ...string) {
 	w.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: r}}})
 }
 
-func (w signingOff) signOff(c policy.Principal, below fsm.Version, dry bool) (vault.SignedOff, error) {
+func (w signingOff) signOff(c policy.Principal, below fsm.Version, dry bool) (uses.SignedOff, error) {
 	return w.Node("n1").Dependants.SignOff(w.t.Context(), c, vaulttest.Request(), fsm.SignOff{Name: "k", Below: below}, dry)
 }
 

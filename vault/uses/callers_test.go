@@ -1,4 +1,4 @@
-package vault_test
+package uses_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -26,7 +27,7 @@ func (w cluster) addVersions(name fsm.KeyName, n int) {
 }
 
 // wantCallers compares a key's callers, each as "VERSION OPERATION COUNT". It asks about more keys than one message takes.
-func (w cluster) wantCallers(name fsm.KeyName, want ...string) vault.UseRecord {
+func (w cluster) wantCallers(name fsm.KeyName, want ...string) uses.UseRecord {
 	w.t.Helper()
 	k, _ := w.Node("n1").Control.State().Key(name)
 	keys := []fsm.KeyID{k.ID}
@@ -87,7 +88,7 @@ func TestASearchAmongVersionsIsOneUse(t *testing.T) {
 		w.must(err)
 	}
 	w.wantCallers("mac", "2 mac 1", "2 "+fsm.OpVerifyMAC.Verb()+" 1")
-	page, err := n.Uses.List(t.Context(), w.Admin, vault.UseFilter{Key: "mac"}, "", 0)
+	page, err := n.Uses.List(t.Context(), w.Admin, uses.UseFilter{Key: "mac"}, "", 0)
 	w.must(err)
 	var got []string
 	for _, use := range page.Uses {
@@ -137,7 +138,7 @@ func TestANodeWithoutASummaryIsAGapOrIsReadFromItsLog(t *testing.T) {
 	if gaps := w.wantCallers("mac").Gaps; len(gaps) != 1 || gaps[0].Node != "n2" {
 		t.Errorf("gaps: %v", gaps)
 	}
-	second := vault.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}
+	second := uses.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}
 	got, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, second, nil, "")
 	if err != nil || len(got.Lines) != 1 || got.Lines[0].Count != 2 || len(got.Unanswered) > 0 {
 		t.Errorf("%+v, %v", got, err)
@@ -149,14 +150,14 @@ func TestCountsBeginAtTheTimeAskedForOrSayWhereTheyDo(t *testing.T) {
 	n, hour := w.Node("n1"), time.Now().Add(time.Hour).Truncate(time.Hour)
 	w.create(n, "mac", hsm.HMACSHA256)
 	k, _ := n.Control.State().Key("mac")
-	record := func(at time.Time, uses int) vault.Replayed {
-		for range uses {
+	record := func(at time.Time, count int) uses.Replayed {
+		for range count {
 			_, err := n.Uses.Log().Append(t.Context(), &usage.Entry{
 				Time: at, KeyID: string(k.ID), Key: "mac", Version: 1, Action: string(fsm.OpMAC), Principal: string(w.Admin.ID), Outcome: usage.Done,
 			})
 			w.must(err)
 		}
-		got, err := n.Uses.Replay(t.Context(), w.Admin, vault.UseFilter{Key: "mac", Since: hour.Add(time.Minute), Summary: true}, nil, "")
+		got, err := n.Uses.Replay(t.Context(), w.Admin, uses.UseFilter{Key: "mac", Since: hour.Add(time.Minute), Summary: true}, nil, "")
 		w.must(err)
 		return got
 	}

@@ -1,4 +1,4 @@
-package vault_test
+package uses_test
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -39,22 +40,22 @@ func (w cluster) recordSignature(who fsm.Who, key fsm.KeyName, at time.Time) {
 	w.must(err)
 }
 
-func (w cluster) replayPage(token string) vault.Replayed {
+func (w cluster) replayPage(token string) uses.Replayed {
 	w.t.Helper()
-	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, vault.UseFilter{}, nil, token)
+	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, uses.UseFilter{}, nil, token)
 	w.must(err)
 	return page
 }
 
 // wantRefused checks that a dry run has one line with so many uses, whose reason ends as given, or no line for 0 uses.
-func (w cluster) wantRefused(change fsm.ChangeGrants, uses uint64, reason string) {
+func (w cluster) wantRefused(change fsm.ChangeGrants, count uint64, reason string) {
 	w.t.Helper()
 	command := func(*fsm.State) (fsm.Command, error) { return change, nil }
-	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, vault.UseFilter{}, command, "")
+	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, uses.UseFilter{}, command, "")
 	w.must(err)
-	wrong := func(l vault.UseLine) bool { return l.Count != uses || !strings.HasSuffix(l.Refused, reason) }
-	if len(page.Lines) != int(min(uses, 1)) || slices.ContainsFunc(page.Lines, wrong) {
-		w.t.Errorf("got %+v, want %d uses refused for %q", page.Lines, uses, reason)
+	wrong := func(l uses.UseLine) bool { return l.Count != count || !strings.HasSuffix(l.Refused, reason) }
+	if len(page.Lines) != int(min(count, 1)) || slices.ContainsFunc(page.Lines, wrong) {
+		w.t.Errorf("got %+v, want %d uses refused for %q", page.Lines, count, reason)
 	}
 }
 
@@ -138,12 +139,12 @@ func TestPagesHaveEachUseOnceAndAnOverflowConcernsOneKey(t *testing.T) {
 	if lines := len(first.Lines) + len(second.Lines); lines != keys*usage.MaxLines || second.Next != "" {
 		t.Errorf("%d lines, and the token %q", lines, second.Next)
 	}
-	one, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, vault.UseFilter{Prefix: "pay/5"}, nil, "")
+	one, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, uses.UseFilter{Prefix: "pay/5"}, nil, "")
 	if err != nil || len(one.Lines) != usage.MaxLines {
 		t.Errorf("a prefix has %d lines: %v", len(one.Lines), err)
 	}
 	for _, token := range []string{"keys=", "keys=0,a", "keys=9999999,a", "nonsense"} {
-		_, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, vault.UseFilter{}, nil, token)
+		_, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, uses.UseFilter{}, nil, token)
 		if !errors.Is(err, control.ErrInvalid) {
 			t.Errorf("the token %q: %v", token, err)
 		}

@@ -1,12 +1,12 @@
-package vault_test
+package uses_test
 
 import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
+	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -29,7 +29,7 @@ func TestAReaderSeesOnlyTheRecordsOfTheirKeys(t *testing.T) {
 	lost := usage.Entry{Kind: usage.KindLost}
 	crash := usage.Entry{Kind: usage.KindCrash}
 	gap := usage.Entry{Kind: usage.KindGap}
-	view := vault.ReaderView(s, reader)
+	view := uses.ReaderView(s, reader)
 	for _, c := range []struct {
 		name   string
 		record usage.Entry

@@ -1,4 +1,4 @@
-package vault
+package uses
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// usesConfig is what a node supplies. Every field is needed unless it says otherwise.
-type usesConfig struct {
+// Config is what a node supplies. Every field is needed unless it says otherwise.
+type Config struct {
 	Control  *control.Plane
 	Usage    *usage.Log    // this node's; whoever opened it runs it
 	Identity crypto.Signer // signs the head of that log
@@ -31,8 +31,8 @@ type Uses struct {
 	handovers *handovers
 }
 
-// newUses registers the calls between nodes, so call it before Raft starts. It starts no goroutine.
-func newUses(cfg usesConfig) *Uses {
+// New registers the calls between nodes, so call it before Raft starts. It starts no goroutine.
+func New(cfg Config) *Uses {
 	u := &Uses{plane: cfg.Control, usage: cfg.Usage}
 	u.anchors = &anchors{plane: cfg.Control, usage: cfg.Usage, identity: cfg.Identity, admitted: cfg.Admitted}
 	u.handovers = &handovers{plane: cfg.Control, uses: u}
